@@ -1,7 +1,7 @@
 //! Opens the state of a database for `export`, `query` and `open`, and cleans up after them.
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres_local::{Contents, PrivateServer, ScratchDatabase};
+use holdfast_postgres_local::{Contents, PrivateServer, ScratchDatabase, ServerNeeds};
 use holdfast_source::Notes;
 use holdfast_types::{Fault, JobOption, Timestamp};
 use parking_lot::Mutex;
@@ -227,13 +227,19 @@ impl BackupState<'_> {
                 let mut server = read_server(context, server, None).await?;
                 open_server(context, &mut server).await?.dsn
             } else {
+                let needs = ServerNeeds {
+                    major: contents.server_major(),
+                    has_timescale: contents.has_extension("timescaledb"),
+                    ..ServerNeeds::default()
+                };
                 let starting = PrivateServer::start(
                     &context.env,
-                    &contents,
+                    needs,
                     self.arguments.pg_tools.as_deref(),
                     directory.insert(TemporaryDirectory::create()?).path(),
                 );
-                private.insert(starting.await?).dsn.clone()
+                let server = starting.await.map_err(offer_other_server)?;
+                private.insert(server).dsn.clone()
             };
             ScratchDatabase::connect(
                 &context.env,
@@ -263,4 +269,12 @@ impl BackupState<'_> {
         }
         done
     }
+}
+
+/// Adds the second way out to the error of a private server.
+fn offer_other_server(mut fault: Fault) -> Fault {
+    let first = fault.hint.take().unwrap_or_default();
+    fault.hint(format!(
+        "{first}, or name a server for a scratch database: --server postgres://ROLE@HOST"
+    ))
 }

@@ -260,13 +260,8 @@ pub async fn start_worker(env: &Env, role: WorkerRole) -> Result<RunningWorker, 
     let members = role
         .member_net
         .unwrap_or_else(|| role.security.member_net(&tls));
-    let sources = Arc::new(Sources::new(
-        env,
-        members,
-        key.clone(),
-        work_dir.clone(),
-        role.pg_tools,
-    ));
+    let sources = Sources::new(env, members, key.clone(), work_dir.clone(), role.pg_tools);
+    let sources = Arc::new(sources.await);
     let mut config = WorkerConfig::new(role.id, role.coordinators, key);
     config.locality = role.locality;
     config.slots = role.slots;

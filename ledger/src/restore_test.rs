@@ -18,7 +18,7 @@ pub struct RestoreTestRecord {
     pub schedule: ScheduleId,
     /// The cadence: five-field cron, in UTC.
     pub cron: String,
-    /// The scratch source. `None` means the source that the schedule backs up.
+    /// The scratch source. `None` means a private server, or the backed-up source if its kind has none.
     pub into: Option<SourceName>,
     /// When the next test is due. Always after `last_due`, because request keys contain it.
     pub next_run: Timestamp,
@@ -26,7 +26,7 @@ pub struct RestoreTestRecord {
     pub last_due: Option<Timestamp>,
     /// The newest result.
     pub last: Option<RestoreTestResult>,
-    /// The newest result without an error.
+    /// The newest result that is a pass.
     pub last_pass: Option<RestoreTestResult>,
     /// The last tests that could not be submitted, oldest first.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
@@ -52,7 +52,7 @@ pub struct RestoreTestResult {
     pub finished_at: Timestamp,
     /// The restore, or `None` if it could not be submitted.
     pub restore: Option<TestedRestore>,
-    /// Why the test did not pass.
+    /// Why the test failed.
     pub error: Option<Fault>,
 }
 
@@ -75,6 +75,9 @@ pub struct TestedRestore {
     /// What was loaded, if that was not the whole backup.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub sample: Option<TestedSample>,
+    /// Why the job had no server, and has only verified the backup's objects.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub not_restored: Option<String>,
 }
 
 /// The part of a backup that a restore test loaded.
@@ -93,7 +96,7 @@ pub enum RestoreTestChange {
     Set {
         /// When it runs. An unchanged cadence keeps its next time.
         cadence: Cadence,
-        /// The scratch source. `None` means the source that the schedule backs up.
+        /// The scratch source. `None` means a private server, or the backed-up source if its kind has none.
         into: Option<SourceName>,
     },
     /// Removes the restore test and its results. A running job continues.
@@ -110,6 +113,15 @@ pub enum RestoreTestChange {
         /// Why the job could not be submitted.
         error: Option<Fault>,
     },
+}
+
+impl RestoreTestResult {
+    /// Returns whether the test has restored the backup, without an error.
+    #[must_use]
+    pub fn is_pass(&self) -> bool {
+        let restore = self.restore.as_ref();
+        self.error.is_none() && restore.is_some_and(|restore| restore.not_restored.is_none())
+    }
 }
 
 impl RestoreTestRecord {
@@ -148,6 +160,11 @@ impl Job {
             return None;
         };
         let chain = spec.layers.first().map(|(path, _)| path.full.clone());
+        let error = failure(self);
+        let not_restored = self.notes.iter().find_map(|note| match note.find_kind()? {
+            NoteKind::NotRestored { reason } if error.is_none() => Some(reason),
+            _ => None,
+        });
         Some(RestoreTestResult {
             finished_at,
             restore: Some(TestedRestore {
@@ -163,8 +180,9 @@ impl Job {
                 rows: self.counters.rows,
                 bytes: self.counters.bytes_written,
                 sample: find_sample(self),
+                not_restored,
             }),
-            error: failure(self),
+            error,
         })
     }
 }
@@ -189,7 +207,7 @@ fn find_sample(job: &Job) -> Option<TestedSample> {
     })
 }
 
-/// Returns why a terminal job is not a pass.
+/// Returns why a terminal job is a failed test.
 fn failure(job: &Job) -> Option<Fault> {
     let id = job.id;
     let cancelled = || Fault::new(ErrorCode::Cancelled, format!("job {id} was cancelled"));

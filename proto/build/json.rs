@@ -119,7 +119,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("RestoredObject", &[]),
     ("Retention", &[]),
     ("RestoreTest", &[(ID_OR_NULL, "running"), (NULL, "into_source next_run overdue_since")]),
-    ("RestoreTestResult", &[(ID_OR_NULL, "job"), (NULL, "collection chain backup_end"), (IF_SET, "sample")]),
+    ("RestoreTestResult", &[(ID_OR_NULL, "job"), (NULL, "collection chain backup_end"), (IF_SET, "sample not_restored")]),
     ("RoleGrant", &[(NULL, "source")]),
     ("RoleResponse", &[]),
     ("RunningTask", &[(NULL, "relation doing")]),

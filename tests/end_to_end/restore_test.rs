@@ -1,5 +1,6 @@
 //! Restore tests with real processes. Whatever happens to a test, it leaves nothing on the server.
 
+mod private_server;
 mod report;
 mod settings;
 
@@ -135,7 +136,7 @@ async fn a_whole_server_is_tested_on_itself_through_kills_and_damage() {
     let mut cluster = cluster(3).await;
     register_servers(&cluster, "shop", &[("m0", &server, 0)]).await;
     let file = passphrase_file(&cluster, "first");
-    let options = format!("--passphrase-file {file} --kdf pbkdf2-sha256");
+    let options = format!("--passphrase-file {file} --kdf pbkdf2-sha256 --prove-into shop");
     create(&cluster, "shop", &options).await;
 
     let passed = prove(&cluster, "shop").await;

@@ -113,6 +113,9 @@ pub struct JobOptions {
     pub refresh: Refresh,
     /// For a restore or an undo, the names of the [shortfalls](crate::Shortfall) in spite of which it writes.
     pub accept: Vec<String>,
+    /// Makes a restore test use a private server on a worker's machine, and none of the job's members. Only the
+    /// leader sets it.
+    pub private_server: bool,
 }
 
 /// What a job that reads a state is for. All are stored as restores, which released versions
@@ -217,6 +220,7 @@ pub(crate) enum StoredOption {
     Refresh(Refresh),
     Accept(Vec<String>),
     OldServer(Box<OldServer>),
+    PrivateServer,
 }
 
 impl StoredOption {
@@ -261,7 +265,7 @@ impl StoredOption {
             | Self::ProveLimitMib(_)
             | Self::Sample(_) => 4,
             Self::Customer(_) | Self::Mask(_) | Self::RunSql(_) | Self::Refresh(_) => 5,
-            Self::Accept(_) | Self::OldServer(_) => 6,
+            Self::Accept(_) | Self::OldServer(_) | Self::PrivateServer => 6,
         }
     }
 }
@@ -323,6 +327,9 @@ impl From<JobOptions> for Vec<StoredOption> {
             (!options.refresh.is_empty()).then_some(StoredOption::Refresh(options.refresh)),
             patterns(options.accept, StoredOption::Accept),
             options.old_server.map(StoredOption::OldServer),
+            options
+                .private_server
+                .then_some(StoredOption::PrivateServer),
         ];
         all.into_iter().flatten().collect()
     }
@@ -374,6 +381,7 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::Refresh(refresh) => options.refresh = refresh,
                 StoredOption::Accept(names) => options.accept = names,
                 StoredOption::OldServer(server) => options.old_server = Some(server),
+                StoredOption::PrivateServer => options.private_server = true,
             }
         }
         options
@@ -627,6 +635,7 @@ mod tests {
             standby: None,
             promotion: None,
             old_server: None,
+            private_server: true,
             later_chains: vec![LaterChain {
                 layers: Vec::new(),
                 key: None,

@@ -25,6 +25,11 @@ pub enum NoteKind {
     MovedDatabase(MovedDatabase),
     /// Somebody has dropped the job's standby.
     StandbyDropped,
+    /// A restore test had no server, and has only verified the backup's objects.
+    NotRestored {
+        /// Why, and the way out, for display.
+        reason: String,
+    },
 }
 
 impl NoteKind {
@@ -41,6 +46,10 @@ impl NoteKind {
             Self::Sample { mut description } => {
                 description.truncate(description.floor_char_boundary(MAX_NOTE_BYTES));
                 Self::Sample { description }
+            }
+            Self::NotRestored { mut reason } => {
+                reason.truncate(reason.floor_char_boundary(MAX_NOTE_BYTES));
+                Self::NotRestored { reason }
             }
             Self::MovedDatabase(moved) => Self::MovedDatabase(moved.bounded()),
             other => other,

@@ -1,4 +1,4 @@
-//! The limit of a restore test on a server whose free disk space is unknown.
+//! The limit of the rows that a restore test loads.
 
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +26,9 @@ impl TestSample {
     /// The label of the note that describes a sample.
     pub const NOTE: &str = "only a sample was tested: ";
 
+    /// Restored rows take about this multiple of their size, with row headers, indexes and WAL.
+    pub const DISK_FACTOR: u64 = 4;
+
     /// Applies a schedule's option `prove_limit_mib`. Returns `None` if a test loads all rows, whatever their size.
     #[must_use]
     pub fn choose(limit_mib: Option<u32>, is_on_source: bool, turn: u64) -> Option<Self> {
@@ -35,6 +38,18 @@ impl TestSample {
             Some(mib) => Some(ByteCount(u64::from(mib) << 20)),
         };
         Some(Self { limit, turn })
+    }
+
+    /// Like [`Self::choose`], for a private server. Its worker lowers the limit to what its disk can take.
+    #[must_use]
+    pub fn for_private_server(limit_mib: Option<u32>, turn: u64) -> Self {
+        let limit = match limit_mib {
+            None => MAX_LIMIT,
+            Some(0) => u64::MAX,
+            Some(mib) => u64::from(mib) << 20,
+        };
+        let limit = Some(ByteCount(limit));
+        Self { limit, turn }
     }
 
     /// Returns the limit for a member whose rows have this size.

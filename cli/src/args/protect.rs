@@ -26,11 +26,12 @@ pub struct ProtectArgs {
     /// When to test that the newest backup restores. Default: @weekly
     #[arg(long, value_name = "WHEN|never")]
     pub prove: Option<String>,
-    /// The registered source that gets the scratch databases of those tests
+    /// The registered source that gets the scratch databases of those tests. Default: a private
+    /// server on the worker's machine
     #[arg(long, value_name = "SOURCE")]
     pub prove_into: Option<String>,
-    /// Test a rotating sample of at most this many MiB of rows; 0 tests all rows. Default on the
-    /// server itself: 1% of the rows, from 256 to 4096
+    /// Test a rotating sample of at most this many MiB of rows; 0 tests all rows. Default on a
+    /// private server: 4096, or what its disk can take
     #[arg(long, value_name = "N")]
     pub prove_limit_mib: Option<u32>,
     /// How many MiB one worker reads per second; 0 for no limit. Default: a limit from 100 GiB on

@@ -122,8 +122,8 @@ pub struct CreateScheduleArgs {
     /// expression. A test restores it into scratch databases, checks them and drops them
     #[arg(long, value_name = "WHEN")]
     pub prove: Option<String>,
-    /// The registered source that gets the scratch databases. Default: the source that is backed
-    /// up, whose servers then need space for a second copy
+    /// The registered source that gets the scratch databases. Default: a private server on a
+    /// worker's machine
     #[arg(long, value_name = "SOURCE", requires = "prove")]
     pub prove_into: Option<String>,
     #[command(flatten)]
@@ -183,8 +183,8 @@ pub struct AlterScheduleArgs {
     /// never
     #[arg(long, value_name = "WHEN|never", group = "changes")]
     pub prove: Option<String>,
-    /// The registered source that gets the scratch databases of restore tests; empty for the source
-    /// that is backed up
+    /// The registered source that gets the scratch databases of restore tests; empty for a private
+    /// server on a worker's machine
     #[arg(long, value_name = "SOURCE", group = "changes")]
     pub prove_into: Option<String>,
     // The complete set of keys for future chains. Incrementals continue the existing chain.

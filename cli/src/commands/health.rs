@@ -35,6 +35,7 @@ pub(super) async fn run(context: &Context, arguments: HealthArgs) -> Result<Exit
     let worst = problems.iter().map(|problem| problem.level).max();
     let mut view = HealthView::new(&health.sources, problems, now);
     view.add_acknowledged(health.acknowledged(now));
+    view.add_untested(health.list_untested());
     view.add_advice(health.list_advice());
     context.output.result(&view, || {
         if arguments.nagios {

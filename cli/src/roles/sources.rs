@@ -4,8 +4,10 @@ use holdfast_env::{Env, Net};
 use holdfast_mvcc::MvccFactory;
 use holdfast_node::ClusterKey;
 use holdfast_postgres::factory::{MemberPasswords, PostgresFactory};
+use holdfast_postgres_local::PostgresTester;
 use holdfast_source::{
-    ChangeHistory, Exporter, LayerReader, LoggedRestore, LoggedSource, Source, SourceFactory,
+    ChangeHistory, Exporter, LayerReader, LoggedRestore, LoggedSource, PrivateTester, Source,
+    SourceFactory,
 };
 use holdfast_types::{Fault, MemberRecord, SealedBytes, Secret, SeenLogins, SourceKind};
 use std::sync::Arc;
@@ -15,13 +17,14 @@ use std::sync::Arc;
 pub(super) struct Sources {
     mvcc: MvccFactory,
     postgres: PostgresFactory,
+    tester: Arc<PostgresTester>,
     key: ClusterKey,
 }
 
 impl Sources {
     /// Creates the factory. Data that does not fit in memory goes to files in `directory`, which
     /// belongs to this process. `tools` is searched first for PostgreSQL's programs.
-    pub(super) fn new(
+    pub(super) async fn new(
         env: &Env,
         members: Arc<dyn Net>,
         key: ClusterKey,
@@ -30,8 +33,10 @@ impl Sources {
     ) -> Self {
         // Tests lower the size, so that their tables are treated like large ones.
         let small = std::env::var("HOLDFAST_SMALL_TABLE_BYTES").ok();
-        let postgres = PostgresFactory::new(env.clone(), key.tag(), directory, tools);
+        let postgres = PostgresFactory::new(env.clone(), key.tag(), &directory, tools.clone());
+        let tester = PostgresTester::new(postgres.scratch_dirs(), &directory, tools).await;
         Self {
+            tester: Arc::new(tester),
             mvcc: MvccFactory::new(members),
             postgres: postgres.with_small_relations(small.and_then(|text| text.parse().ok())),
             key,
@@ -114,6 +119,13 @@ impl SourceFactory for Sources {
         match kind {
             SourceKind::Postgres => Ok(Arc::new(self.postgres.exporter(restore, layers))),
             SourceKind::Mvcc => self.mvcc.exporter(kind, restore, layers),
+        }
+    }
+
+    fn private_tester(&self, kind: SourceKind) -> Result<Arc<dyn PrivateTester>, Fault> {
+        match kind {
+            SourceKind::Postgres => Ok(self.tester.clone()),
+            SourceKind::Mvcc => self.mvcc.private_tester(kind),
         }
     }
 }

@@ -197,6 +197,8 @@ pub(crate) struct HealthView {
     acknowledged: Vec<AcknowledgedView>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     advice: Vec<AdviceView>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    not_tested: Vec<String>,
 }
 
 /// Whether one database is protected.
@@ -246,6 +248,7 @@ impl HealthView {
             problems: problems.into_iter().map(ProblemView::from).collect(),
             acknowledged: Vec::new(),
             advice: Vec::new(),
+            not_tested: Vec::new(),
         }
     }
 
@@ -255,6 +258,10 @@ impl HealthView {
             until: until.to_string(),
         };
         self.acknowledged.extend(all.into_iter().map(view));
+    }
+
+    pub(crate) fn add_untested(&mut self, all: Vec<String>) {
+        self.not_tested.extend(all);
     }
 
     pub(crate) fn add_advice(&mut self, all: Vec<TableAdvice>) {
@@ -321,6 +328,13 @@ impl HealthView {
         if !self.comparisons.is_empty() && (lists_all || self.comparisons.len() <= SHORT_LIST) {
             text += &format!("{}\n\n", ComparisonView::table(&self.comparisons));
         }
+        let (shown, more) = shorten(&self.not_tested, lists_all, "restore test");
+        text.extend(
+            shown
+                .iter()
+                .map(|what| format!("not tested: {}\n", printable(what))),
+        );
+        text += &more;
         text += &self.describe_advice();
         text.extend(acknowledged.map(|(problem, level)| format!("{level}: {}\n", problem.what)));
         if self.healthy {

@@ -29,6 +29,11 @@ fn keys_text(keys: &v1::ScheduleKeys) -> String {
 fn result_text(result: &v1::RestoreTestResult) -> String {
     let mut text = if result.passed {
         format!("passed at {}", result.finished)
+    } else if !result.not_restored.is_empty() {
+        return format!(
+            "NOTHING RESTORED at {}; job {} only verified the objects: {}",
+            result.finished, result.job, result.not_restored
+        );
     } else {
         format!("FAILED at {}", result.finished)
     };
@@ -59,6 +64,9 @@ fn test_summary(test: &v1::RestoreTest) -> String {
             format!("restore test of a sample passed at {}", last.finished)
         }
         Some(last) if last.passed => format!("restore test passed at {}", last.finished),
+        Some(last) if !last.not_restored.is_empty() => {
+            format!("restore test restored nothing at {}", last.finished)
+        }
         Some(last) => format!("restore test FAILED at {}", last.finished),
         None => format!("restore test {}, none yet", test.recurrence),
     }
@@ -145,7 +153,7 @@ impl ScheduleView {
         let test = self.0.restore_test.clone().unwrap_or_default();
         let error = test.last.as_ref().and_then(|last| last.error.as_ref());
         let error = error.map(|error| error.message.clone());
-        let earlier_pass = if error.is_some() {
+        let earlier_pass = if test.last.as_ref().is_some_and(|last| !last.passed) {
             test.last_pass.as_ref()
         } else {
             None

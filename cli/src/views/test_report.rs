@@ -174,6 +174,10 @@ impl TestReport {
             with_outcome(TestOutcome::NotStarted).count(),
             count_of(weeks, "week"),
         );
+        let not_restored = with_outcome(TestOutcome::NotRestored).count();
+        if not_restored > 0 {
+            text.push_str(&format!("; {not_restored} only verified the objects"));
+        }
         if !self.is_whole() {
             let records = count_of(self.unreadable.len(), "record");
             text.push_str(&format!("; {records} cannot be read"));
@@ -193,6 +197,9 @@ fn describe_state(test: &v1::TestRecord) -> String {
 }
 
 fn describe_extent(test: &v1::TestRecord) -> String {
+    if has_outcome(test, TestOutcome::NotRestored) {
+        return "nothing: only verified the objects".to_owned();
+    }
     if !test.is_sample {
         let is_whole = has_outcome(test, TestOutcome::Passed);
         return if is_whole { "all" } else { "" }.to_owned();
@@ -204,18 +211,19 @@ fn describe_extent(test: &v1::TestRecord) -> String {
 }
 
 fn describe_error(test: &v1::TestRecord) -> Option<String> {
-    if test.error_code.is_empty() {
-        return None;
-    }
+    let code = match test.error_code.as_str() {
+        "" if has_outcome(test, TestOutcome::NotRestored) => "no server",
+        "" => return None,
+        code => code,
+    };
     let message = match test.error.as_str() {
         "" => "the message is not recorded, because the backups are encrypted",
         message => message,
     };
     Some(format!(
-        "{}: the test of {}: {message} ({})",
+        "{}: the test of {}: {message} ({code})",
         test.outcome,
-        show_time(&test.started),
-        test.error_code
+        show_time(&test.started)
     ))
 }
 

@@ -23,7 +23,7 @@ const GRACE: Millis = Millis(15 * 60_000);
 pub(crate) struct RestoreTestOptions<'a> {
     /// A cadence, or `never`.
     pub(crate) recurring: Option<&'a str>,
-    /// The scratch source, or empty for the source that is backed up.
+    /// The scratch source, or empty for none.
     pub(crate) into: Option<&'a str>,
     /// The schedule's time zone.
     pub(crate) zone: &'a str,
@@ -154,7 +154,7 @@ pub(crate) fn view(
 
 fn result_view(result: &RestoreTestResult) -> v1::RestoreTestResult {
     let view = v1::RestoreTestResult {
-        passed: result.error.is_none(),
+        passed: result.is_pass(),
         finished: result.finished_at.to_string(),
         error: result.error.as_ref().map(fault_to_wire),
         ..v1::RestoreTestResult::default()
@@ -175,6 +175,7 @@ fn result_view(result: &RestoreTestResult) -> v1::RestoreTestResult {
             .as_ref()
             .map(|sample| sample.description.clone())
             .unwrap_or_default(),
+        not_restored: restore.not_restored.clone().unwrap_or_default(),
         ..view
     }
 }

@@ -50,10 +50,9 @@ pub struct Protection {
     pub takes_up: bool,
     /// The cadence of restore tests.
     pub restore_test: Option<String>,
-    /// The source on which restore tests run, if they do not run on the protected source.
+    /// The source on which restore tests run. `None`: a private server on a worker's machine.
     pub restore_test_into: Option<String>,
-    /// The MiB of rows that a restore test may load, or 0 for all rows. `None` derives the limit
-    /// from the size of the databases.
+    /// The MiB of rows that a restore test may load, or 0 for all rows. `None` is the default.
     pub restore_test_limit_mib: Option<u32>,
     /// The names of the accepted shortfalls.
     pub accept: Vec<String>,
@@ -192,7 +191,7 @@ impl Protection {
                     "{words}, on {}{extent}",
                     self.restore_test_into
                         .as_deref()
-                        .unwrap_or("the server itself")
+                        .unwrap_or("a private server at the worker")
                 )
             });
         [
@@ -290,9 +289,7 @@ impl Protection {
                  migrations, takes up to {DEFAULT_POINT_BUDGET}% of a core"
             ));
         }
-        if self.tests_itself() {
-            review.costs.push(self.describe_test_cost(size));
-        }
+        review.costs.extend(self.describe_test_cost(size));
         review
             .costs
             .extend(bills.into_iter().flat_map(ServerBill::describe));
@@ -308,11 +305,7 @@ impl Protection {
     }
 
     fn tests_itself(&self) -> bool {
-        self.restore_test.is_some()
-            && self
-                .restore_test_into
-                .as_ref()
-                .is_none_or(|into| *into == self.source)
+        self.restore_test.is_some() && self.restore_test_into.as_ref() == Some(&self.source)
     }
 }
 

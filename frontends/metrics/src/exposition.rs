@@ -344,8 +344,11 @@ impl ScrapeData {
         let time = |text: &str| seconds(text.parse().ok());
         export(
             "holdfast_restore_test_passed",
-            "Whether the last restore test passed; absent before the first",
-            &|test| Some(flag(test.last.as_ref()?.passed)),
+            "Whether the last restore test passed; absent before the first, and if it had no server",
+            &|test| {
+                let last = test.last.as_ref()?;
+                last.not_restored.is_empty().then(|| flag(last.passed))
+            },
         );
         export(
             "holdfast_restore_test_overdue_seconds",

@@ -204,7 +204,7 @@ impl Apply<'_> {
         let Some(result) = job.restore_test_result(self.at) else {
             return;
         };
-        if result.error.is_none() {
+        if result.is_pass() {
             record.last_pass = Some(result.clone());
         }
         record.last = Some(result);

@@ -11,6 +11,7 @@ const DATA_AS_OF: &str = "data_as_of";
 const SAMPLE: &str = "sample";
 const MOVED_DATABASE: &str = "moved_database";
 const STANDBY_DROPPED: &str = "standby_dropped";
+const NOT_RESTORED: &str = "not_restored";
 const SERVER: &str = "server";
 const UNREACHABLE: &str = "unreachable";
 const NO_FULL_BACKUP: &str = "no_full_backup";
@@ -40,6 +41,10 @@ impl From<&NoteKind> for v1::NoteKind {
                 ..named(MOVED_DATABASE)
             },
             NoteKind::StandbyDropped => named(STANDBY_DROPPED),
+            NoteKind::NotRestored { reason } => Self {
+                description: reason,
+                ..named(NOT_RESTORED)
+            },
         }
     }
 }
@@ -61,6 +66,9 @@ impl v1::NoteKind {
                 place: self.place.clone(),
             }),
             STANDBY_DROPPED => NoteKind::StandbyDropped,
+            NOT_RESTORED => NoteKind::NotRestored {
+                reason: self.description.clone(),
+            },
             _ => return None,
         };
         Some(kind.bounded())
@@ -177,6 +185,9 @@ mod tests {
             NoteKind::Sample { description },
             NoteKind::MovedDatabase(moved()),
             NoteKind::StandbyDropped,
+            NoteKind::NotRestored {
+                reason: "no server".to_owned(),
+            },
         ] {
             assert_eq!(v1::NoteKind::from(&kind).read(), Some(kind));
         }

@@ -14,6 +14,7 @@ mod logged;
 mod lost_commits;
 mod notes;
 mod point;
+mod private_test;
 mod promotion;
 mod row;
 mod shortfalls;
@@ -37,6 +38,7 @@ pub use logged::{
 pub use lost_commits::LostCommitSink;
 pub use notes::{Note, Notes};
 pub use point::{POINT_LAYER, PointAttempt, PointMaker, PointSink};
+pub use private_test::{PrivateTestOutcome, PrivateTester};
 pub use promotion::{OldDatabaseState, PromotionPreview, ReplacedDatabase};
 pub use row::{Change, Row, RowBatch};
 pub use shortfalls::ShortfallKind;

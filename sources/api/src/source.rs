@@ -13,6 +13,7 @@ use std::sync::Arc;
 use crate::export::Exporter;
 use crate::history::ChangeHistory;
 use crate::logged::{LayerReader, LoggedRestore, LoggedSource};
+use crate::private_test::PrivateTester;
 use crate::row::RowBatch;
 
 /// The features that a source supports. A job that needs others is rejected at submission.
@@ -256,6 +257,16 @@ pub trait SourceFactory: Debug + Send + Sync {
         let _ = (restore, layers);
         Err(Fault::unsupported(format!(
             "this build cannot export a source of kind {kind}"
+        )))
+    }
+
+    /// Returns what tests restores on this machine.
+    ///
+    /// # Errors
+    /// The kind has no private servers.
+    fn private_tester(&self, kind: SourceKind) -> Result<Arc<dyn PrivateTester>, Fault> {
+        Err(Fault::unsupported(format!(
+            "this build cannot start a private server of kind {kind}"
         )))
     }
 }

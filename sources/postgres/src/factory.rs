@@ -196,6 +196,12 @@ impl PostgresFactory {
         )
     }
 
+    /// Returns the process's scratch directories.
+    #[must_use]
+    pub fn scratch_dirs(&self) -> Arc<ScratchDirs> {
+        Arc::clone(&self.scratch_dirs)
+    }
+
     /// Sets [`Limits::small_relation`] and [`Limits::snapshot_bytes`], if `bytes` is given.
     #[must_use]
     pub fn with_small_relations(mut self, bytes: Option<u64>) -> Self {

@@ -13,6 +13,8 @@ use crate::store::CollectionStore;
 /// The first line of a record, without its version.
 const HEAD: &str = "holdfast-restore-test ";
 const VERSION: &str = "1";
+/// The version of a record with [`TestOutcome::NotRestored`], which older readers would take for damage.
+const NOT_RESTORED_VERSION: &str = "2";
 
 /// One restore test. The record of an encrypted backup has no name and no free text.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,9 +30,9 @@ pub struct TestRecord {
     pub schedule: ScheduleId,
     /// `None` if the test got no job.
     pub restore: Option<RecordedRestore>,
-    /// The code of the error, unless the test has passed.
+    /// The code of the error, if the test had one.
     pub error_code: Option<String>,
-    /// The message of that error.
+    /// The message of that error, or why nothing was restored.
     pub error: Option<String>,
 }
 
@@ -42,6 +44,8 @@ pub enum TestOutcome {
     Failed,
     Cancelled,
     NotStarted,
+    /// It had no server, and has only verified the backup's objects.
+    NotRestored,
 }
 
 impl TestOutcome {
@@ -53,6 +57,7 @@ impl TestOutcome {
             Self::Failed => "failed",
             Self::Cancelled => "cancelled",
             Self::NotStarted => "not-started",
+            Self::NotRestored => "not-restored",
         }
     }
 }
@@ -75,7 +80,7 @@ pub struct RecordedRestore {
     pub is_sample: bool,
     /// The sample in words.
     pub sample: Option<String>,
-    /// The names of the checks that the loaded rows have passed.
+    /// The names of the checks that the backup has passed.
     pub checks: Vec<String>,
 }
 
@@ -137,7 +142,11 @@ impl TestRecord {
     fn encode(&self) -> Result<String, Fault> {
         let body = serde_json::to_string(self)
             .map_err(|error| Fault::internal(format!("cannot encode a test's record: {error}")))?;
-        Ok(format!("{HEAD}{VERSION}\n{body}\n"))
+        let version = match self.outcome {
+            TestOutcome::NotRestored => NOT_RESTORED_VERSION,
+            _ => VERSION,
+        };
+        Ok(format!("{HEAD}{version}\n{body}\n"))
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, Fault> {
@@ -147,7 +156,7 @@ impl TestRecord {
             .strip_prefix(HEAD)
             .and_then(|rest| rest.split_once('\n'));
         match parts {
-            Some((VERSION, body)) => serde_json::from_str(body)
+            Some((VERSION | NOT_RESTORED_VERSION, body)) => serde_json::from_str(body)
                 .map_err(|error| Fault::corrupted(format!("its content is invalid: {error}"))),
             Some((version, _)) => Err(Fault::unsupported(format!(
                 "it has version {version}, which only a later release of Holdfast reads"
@@ -233,7 +242,7 @@ mod tests {
         );
         assert_eq!(code(String::new()), ErrorCode::Corrupted);
         assert_eq!(
-            code(sign("holdfast-restore-test 2\n{}\n")),
+            code(sign("holdfast-restore-test 3\n{}\n")),
             ErrorCode::Unsupported
         );
     }

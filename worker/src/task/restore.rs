@@ -7,4 +7,5 @@ pub(super) mod logged_end;
 pub(super) mod logged_plan;
 pub(super) mod logged_span;
 pub(super) mod plan;
+pub(super) mod private_test;
 pub(super) mod span;

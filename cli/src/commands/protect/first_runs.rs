@@ -105,12 +105,7 @@ pub(super) async fn follow(
         } else if full.restore_test.is_none() {
             return Ok(Exit::Ok);
         } else if let Some(pass) = &test.last_pass {
-            // The job's notes say what the restore test has left out. An error is ignored, because
-            // the ledger forgets old jobs.
-            let notes = api.get_job(pass.job).await.unwrap_or_default().notes;
-            for note in notes {
-                context.output.note(format!("restore test: {note}"));
-            }
+            print_test_notes(context, api, pass.job).await;
             return Ok(Exit::Ok);
         } else if !is_test_requested {
             is_test_requested = true;
@@ -123,12 +118,12 @@ pub(super) async fn follow(
                 .await?;
             }
             0
-        } else if let Some(fault) = test
-            .last
-            .filter(|result| Some(result) != old_result.as_ref())
-            .and_then(|result| result.error)
-        {
-            return Err(wire_to_fault(fault).context("the restore test failed"));
+        } else if let Some(result) = test.last.filter(|last| Some(last) != old_result.as_ref()) {
+            if let Some(fault) = result.error {
+                return Err(wire_to_fault(fault).context("the restore test failed"));
+            }
+            print_test_notes(context, api, result.job).await;
+            return Ok(Exit::Ok);
         } else {
             test.running
         };
@@ -147,6 +142,13 @@ pub(super) async fn follow(
             () = &mut interrupted => return Ok(Exit::Interrupted),
             () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
+    }
+}
+
+/// Prints what a restore test has left out. An error is ignored, because the ledger forgets old jobs.
+async fn print_test_notes(context: &Context, api: &dyn ControlApi, job: u64) {
+    for note in api.get_job(job).await.unwrap_or_default().notes {
+        context.output.note(format!("restore test: {note}"));
     }
 }
 

@@ -146,7 +146,10 @@ pub(super) fn report_missing(context: &Context, missing: &[Lack]) -> Fault {
             Need::SlotLimit,
             "--accept unlimited-wal goes on without a limit",
         ),
-        (Need::RestoreTest, "--prove never tests nothing"),
+        (
+            Need::RestoreTest,
+            "without --prove-into, tests use a private server",
+        ),
     ] {
         if missing.iter().any(|lack| lack.need == need) {
             hint += &format!("; or {option}");

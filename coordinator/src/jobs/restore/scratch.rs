@@ -31,6 +31,8 @@ pub(crate) struct ScratchRestore<'a> {
     pub(crate) end: Hlc,
     /// The scratch source.
     pub(crate) into: &'a SourceName,
+    /// Whether private servers take the places of that source's members.
+    pub(crate) is_private: bool,
     pub(crate) sample: Option<TestSample>,
     pub(crate) request: RequestKey,
 }
@@ -84,6 +86,7 @@ pub(crate) async fn submit_scratch_restore(
     spec.job_options.fallback = fallback;
     if refresh.is_empty() {
         spec.job_options.sample = test.sample;
+        spec.job_options.private_server = test.is_private;
         make_scratch(
             &mut spec,
             databases,

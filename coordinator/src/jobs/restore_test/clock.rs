@@ -25,6 +25,9 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(15);
 /// How long a test that cannot be submitted is retried before it counts as failed.
 const RETRY_PERIOD: Duration = Duration::from_secs(600);
 
+/// The command level that brought private servers.
+const PRIVATE_SERVER_LEVEL: u32 = 6;
+
 /// The first and the last failed attempt to submit each due test, on the monotonic clock.
 type TestAttempts = BTreeMap<ScheduleId, (Duration, Duration)>;
 
@@ -49,6 +52,10 @@ async fn run_due_tests(core: Arc<Core>, before: TestAttempts) -> TestAttempts {
     });
     let mut attempts = TestAttempts::new();
     for due in all {
+        // It waits for the end of an upgrade, and never falls back on the backed-up server.
+        if due.is_private && !core.replica.decodes(PRIVATE_SERVER_LEVEL) {
+            continue;
+        }
         let schedule = due.test.schedule;
         let monotonic = core.env.clock.monotonic();
         let earlier = before.get(&schedule).copied();
@@ -89,6 +96,8 @@ struct DueTest {
     template: Arc<BackupTemplate>,
     /// The layer to restore. `None` if there is no backup yet, or the test has its job already.
     layer: Option<LayerRecord>,
+    /// Whether it uses a private server.
+    is_private: bool,
 }
 
 impl DueTest {
@@ -103,7 +112,10 @@ impl DueTest {
         if !is_submitted && ledger.running_restore_test(full.id).is_some() {
             return None;
         }
+        let source = ledger.source(&full.template.source);
+        let is_private = test.into.is_none() && source.is_some_and(|own| own.kind.is_logged());
         Some(Self {
+            is_private,
             test: test.clone(),
             template: Arc::clone(&full.template),
             layer: if is_submitted {
@@ -134,7 +146,8 @@ impl DueTest {
             chain: &layer.path.full,
             end: layer.end,
             into: self.test.into.as_ref().unwrap_or(&template.source),
-            sample: choose_sample(core, &self.test, template),
+            is_private: self.is_private,
+            sample: choose_sample(core, &self.test, template, self.is_private),
             request: RequestKey::of_restore_test(self.test.schedule, self.test.next_run),
         };
         submit_scratch_restore(core, restore)

@@ -4,8 +4,10 @@ use holdfast_collection::{Census, RecordedRestore, TestOutcome, TestRecord};
 use holdfast_ledger::{Job, Ledger, ScheduleRecord, UnstartedTest};
 use holdfast_types::{CollectionAccess, JobSpec, JobState, LayerPath, SourceKind};
 
-/// The checks that every passed test has made.
-const CHECKS: [&str; 3] = ["object-digests", "completeness", "row-counts"];
+/// The checks that need no server.
+const OBJECT_CHECKS: [&str; 2] = ["object-digests", "completeness"];
+/// The further check of every passed test.
+const ROW_CHECK: &str = "row-counts";
 /// The further checks of a source that has definitions.
 const DATABASE_CHECKS: [&str; 3] = ["row-checksums", "indexes", "constraints"];
 
@@ -91,6 +93,10 @@ fn describe_job(
         || schedule.is_some_and(|schedule| schedule.template.keys.is_some());
     let reveal = |text: String| (!is_encrypted).then_some(text);
     let (outcome, checks) = match (&result.error, job.state()) {
+        (None, _) if restore.not_restored.is_some() => (
+            TestOutcome::NotRestored,
+            OBJECT_CHECKS.map(str::to_owned).into(),
+        ),
         (None, _) => (TestOutcome::Passed, list_checks(spec.kind)),
         (Some(_), JobState::Canceled) => (TestOutcome::Cancelled, Vec::new()),
         (Some(_), _) => (TestOutcome::Failed, Vec::new()),
@@ -118,7 +124,9 @@ fn describe_job(
             .error
             .as_ref()
             .map(|error| error.code.as_str().to_owned()),
-        error: result.error.and_then(|error| reveal(error.message)),
+        error: (result.error.map(|error| error.message))
+            .or(restore.not_restored)
+            .and_then(reveal),
     })
 }
 
@@ -138,7 +146,8 @@ fn describe_unstarted(test: &UnstartedTest, schedule: &ScheduleRecord) -> TestRe
 }
 
 fn list_checks(kind: SourceKind) -> Vec<String> {
-    let mut checks = CHECKS.to_vec();
+    let mut checks = OBJECT_CHECKS.to_vec();
+    checks.push(ROW_CHECK);
     if kind.descriptor().has_definitions {
         checks.extend(DATABASE_CHECKS);
     }

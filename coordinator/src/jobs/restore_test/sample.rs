@@ -17,8 +17,12 @@ pub(super) fn choose_sample(
     core: &Core,
     test: &RestoreTestRecord,
     template: &BackupTemplate,
+    is_private: bool,
 ) -> Option<TestSample> {
     let limit_mib = template.job_options.prove_limit_mib;
+    if is_private {
+        return Some(TestSample::for_private_server(limit_mib, test.next_turn()));
+    }
     // Until an upgrade is complete, the default stays that of the older release.
     let is_upgraded = core.replica.decodes(SAMPLE_LEVEL) && !core.replica.read(has_older_worker);
     if !is_upgraded && limit_mib.is_none() {

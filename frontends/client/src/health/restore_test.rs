@@ -3,9 +3,26 @@
 use holdfast_proto::v1;
 use holdfast_types::ErrorCode;
 
-use super::{Event, Level, Problems};
+use super::{Event, Health, Level, Problems};
 
-/// Reports a restore test that is overdue, or whose last result is not a pass.
+impl Health {
+    /// Describes each restore test whose last run had no server. That is no problem, and no proof either.
+    #[must_use]
+    pub fn list_untested(&self) -> Vec<String> {
+        let describe = |schedule: &v1::Schedule| {
+            let reason = &schedule.restore_test.as_ref()?.last.as_ref()?.not_restored;
+            (!reason.is_empty()).then(|| {
+                format!(
+                    "a restore of source {}; the test of schedule {} only verified the backup's objects: {reason}",
+                    schedule.source, schedule.label
+                )
+            })
+        };
+        self.schedules.iter().filter_map(describe).collect()
+    }
+}
+
+/// Reports a restore test that is overdue, or whose last run failed.
 pub(super) fn report(schedule: &v1::Schedule, found: &mut Problems) {
     let Some(test) = &schedule.restore_test else {
         return;
@@ -33,7 +50,8 @@ pub(super) fn report(schedule: &v1::Schedule, found: &mut Problems) {
         found.add(Level::Critical, what, &test.overdue_since, remedy);
         found.alert_schedule(Event::RestoreTestOverdue, schedule);
     }
-    let Some(last) = test.last.as_ref().filter(|last| !last.passed) else {
+    let has_failed = |last: &&v1::RestoreTestResult| !last.passed && last.not_restored.is_empty();
+    let Some(last) = test.last.as_ref().filter(has_failed) else {
         return;
     };
     let error = last.error.clone().unwrap_or_default();

@@ -28,10 +28,12 @@ pub enum SourceState {
 /// The outcome of a source's restore tests. The worst comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RestoreTestState {
-    /// The last test, which ended at this time, did not pass.
+    /// The last test, which ended at this time, failed.
     Failed(Timestamp),
     /// A test should have ended by now.
     Overdue,
+    /// The last test, which ended at this time, had no server and only verified the backup's objects.
+    NotRestored(Timestamp),
     /// The first test is still to come.
     Pending,
     /// The last test passed at this time.
@@ -41,10 +43,13 @@ pub enum RestoreTestState {
 impl RestoreTestState {
     fn of(test: &v1::RestoreTest) -> Self {
         let last = test.last.as_ref();
-        match last.and_then(|last| Some((last.passed, time(&last.finished)?))) {
-            Some((false, finished)) => Self::Failed(finished),
+        match last.and_then(|last| Some((last, time(&last.finished)?))) {
+            Some((last, finished)) if !last.passed && last.not_restored.is_empty() => {
+                Self::Failed(finished)
+            }
             _ if !test.overdue_since.is_empty() => Self::Overdue,
-            Some((true, finished)) => Self::Passed(finished),
+            Some((last, finished)) if last.passed => Self::Passed(finished),
+            Some((_, finished)) => Self::NotRestored(finished),
             None => Self::Pending,
         }
     }

@@ -16,9 +16,6 @@ const MIN_RATE_MIB: u64 = 64;
 /// The default rate lets a full end within this time, so daily fulls still fit once the size has tripled.
 const FULL_SECONDS: u64 = 8 * HOUR_SECONDS;
 
-/// Restored rows take about this multiple of their size, with row headers, indexes and WAL.
-const DISK_FACTOR: u64 = 4;
-
 impl Review {
     /// Returns the size of all covered tables on the servers' disks.
     #[must_use]
@@ -67,25 +64,35 @@ impl Protection {
         text
     }
 
-    /// Says what a restore test on the server itself costs.
-    pub(super) fn describe_test_cost(&self, size: ByteCount) -> String {
+    /// Says what a restore test costs, unless it runs on another source.
+    pub(super) fn describe_test_cost(&self, size: ByteCount) -> Option<String> {
+        self.restore_test.as_ref()?;
+        let place = match self.restore_test_into {
+            None => "the worker's disk, and never takes more than half of the free space",
+            Some(_) if self.tests_itself() => "the server's disk",
+            Some(_) => return None,
+        };
         let limit = self.choose_sample().map(|sample| sample.fit_limit(size));
         let (loaded, contents) = match limit {
             Some(limit) if limit < size => (limit, format!("a rotating sample of up to {limit}")),
-            Some(limit) => (
+            Some(limit) if self.restore_test_limit_mib != Some(0) => (
                 size,
                 format!("all rows, or a rotating sample once they exceed {limit}"),
             ),
-            None => (size, "all rows, whatever their size".to_owned()),
+            _ => (size, "all rows, whatever their size".to_owned()),
         };
-        let disk = ByteCount(loaded.0.saturating_mul(DISK_FACTOR));
-        format!(
-            "a restore test loads {contents}; with indexes and WAL, it needs about {disk} of the disk"
-        )
+        let disk = ByteCount(loaded.0.saturating_mul(TestSample::DISK_FACTOR));
+        Some(format!(
+            "a restore test loads {contents}; with indexes and WAL, it needs about {disk} of {place}"
+        ))
     }
 
     pub(super) fn choose_sample(&self) -> Option<TestSample> {
-        TestSample::choose(self.restore_test_limit_mib, self.tests_itself(), 0)
+        let limit_mib = self.restore_test_limit_mib;
+        match self.restore_test_into {
+            None => Some(TestSample::for_private_server(limit_mib, 0)),
+            Some(_) => TestSample::choose(limit_mib, self.tests_itself(), 0),
+        }
     }
 }
 
@@ -143,7 +150,7 @@ mod tests {
     #[test]
     fn the_plan_says_what_a_restore_test_loads() {
         for (limit_mib, size_mib, expected) in [
-            (None, 10, "sample once they exceed 256"),
+            (None, 10, "sample once they exceed 4"),
             (None, 2 << 20, "sample of up to 4"),
             (Some(7), 10, "sample of up to 7"),
             (Some(0), 2 << 20, "whatever their size"),
@@ -153,6 +160,7 @@ mod tests {
                 ..Protection::of("shop")
             };
             let text = protection.describe_test_cost(ByteCount(size_mib * MIB));
+            let text = text.expect("a cost");
             assert!(text.contains(expected), "{text}");
         }
     }

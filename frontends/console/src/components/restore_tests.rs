@@ -16,6 +16,9 @@ const CADENCES: [(&str, &str); 4] = [
     ("@monthly", "Monthly"),
 ];
 
+/// Where a test runs that has no scratch source.
+const DEFAULT_PLACE: &str = "A private server at a worker";
+
 /// The fields `test` and `scratch`, with the current cadence and scratch source.
 pub(crate) fn controls(cx: &Context, sources: &[v1::Source], test: &str, scratch: &str) -> Html {
     let is_custom = !test.is_empty() && CADENCES.iter().all(|(value, _)| *value != test);
@@ -23,7 +26,7 @@ pub(crate) fn controls(cx: &Context, sources: &[v1::Source], test: &str, scratch
     if is_custom {
         cadences.push((test, test));
     }
-    let mut scratches = vec![("", "The source itself")];
+    let mut scratches = vec![("", DEFAULT_PLACE)];
     for name in sources.iter().map(|source| source.name.as_str()) {
         if name == scratch || cx.may(Role::Restorer, name) {
             scratches.push((name, name));
@@ -34,7 +37,7 @@ pub(crate) fn controls(cx: &Context, sources: &[v1::Source], test: &str, scratch
     html! {
         div.fields {
             (ui::field("Test a restore", "Restores the newest backup.", cadence))
-            (ui::field("Test on", "A spare server is best.", scratch))
+            (ui::field("Test on", "Any other choice needs space for a copy.", scratch))
         }
     }
 }
@@ -59,8 +62,11 @@ pub(crate) fn card(cx: &Context, full: &v1::Schedule, sources: &[v1::Source]) ->
 
 fn facts(cx: &Context, test: &v1::RestoreTest) -> Html {
     let state = match &test.last {
-        Some(last) if !last.passed => ui::status(Tone::Bad, "Failed"),
+        Some(last) if !last.passed && last.not_restored.is_empty() => {
+            ui::status(Tone::Bad, "Failed")
+        }
         _ if !test.overdue_since.is_empty() => ui::status(Tone::Bad, "Overdue"),
+        Some(last) if !last.passed => ui::status(Tone::Neutral, "Nothing restored"),
         Some(last) if !last.sample.is_empty() => ui::status(Tone::Ok, "A sample passed"),
         Some(_) => ui::status(Tone::Ok, "Passed"),
         None => ui::status(Tone::Neutral, "No result yet"),
@@ -71,6 +77,7 @@ fn facts(cx: &Context, test: &v1::RestoreTest) -> Html {
         @if let Some(last) = &test.last {
             " " (cx.relative(&last.finished))
             @if last.job != 0 { " · " a href={ "/jobs/" (last.job) } { "details" } }
+            @if !last.not_restored.is_empty() { div.muted { "Only the objects were verified: " (last.not_restored) } }
         }
         @if let Some(error) = error { div.muted { (ui::message(&error.message)) } }
     };
@@ -84,7 +91,7 @@ fn facts(cx: &Context, test: &v1::RestoreTest) -> Html {
     };
     let running = html! { @if test.running != 0 { (ui::job_link(test.running)) } };
     let scratch = html! {
-        @if test.into_source.is_empty() { "The source itself" }
+        @if test.into_source.is_empty() { (DEFAULT_PLACE) }
         @else { (ui::source_link(&test.into_source)) }
     };
     ui::facts([

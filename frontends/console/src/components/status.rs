@@ -51,6 +51,9 @@ pub(crate) fn restore_test(cx: &Context, source: &SourceStatus) -> Html {
         None => return html! { span.muted { "Not set up" } },
         Some(RestoreTestState::Failed(time)) => (Tone::Bad, "Failed", Some(time)),
         Some(RestoreTestState::Overdue) => (Tone::Bad, "Overdue", None),
+        Some(RestoreTestState::NotRestored(time)) => {
+            (Tone::Neutral, "Nothing restored", Some(time))
+        }
         Some(RestoreTestState::Pending) => (Tone::Neutral, "Not run yet", None),
         Some(RestoreTestState::Passed(time)) if source.is_test_sampled => {
             (Tone::Ok, "A sample passed", Some(time))

@@ -23,7 +23,8 @@ pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
     };
     let tested = fetch_job(&cx, test_job).await?;
     let is_backed_up = !full.newest_backup.is_empty();
-    let is_done = is_backed_up && (full.restore_test.is_none() || test.last_pass.is_some());
+    let is_tested = test.last_pass.is_some() || test.last.is_some_and(|last| last.error.is_none());
+    let is_done = is_backed_up && (full.restore_test.is_none() || is_tested);
     let content = html! {
         (ui::card("First backup", match &backup {
             Some(job) => render_job(job),

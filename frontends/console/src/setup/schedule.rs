@@ -31,9 +31,6 @@ async fn propose(cx: &Context, source: &str) -> Result<Protection, Fault> {
     if lacks(Need::Log) || lacks(Need::SlotLimit) {
         protection.recovery_point = None;
     }
-    if lacks(Need::RestoreTest) {
-        protection.restore_test = None;
-    }
     Ok(protection)
 }
 

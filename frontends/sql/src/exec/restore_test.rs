@@ -99,6 +99,7 @@ fn row(schedule: v1::Schedule) -> Option<Vec<Value>> {
     let result = match &test.last {
         None => Value::Null,
         Some(last) if last.passed => Value::text("PASSED"),
+        Some(last) if !last.not_restored.is_empty() => Value::text("NOT RESTORED"),
         Some(_) => Value::text("FAILED"),
     };
     let last = test.last.unwrap_or_default();
@@ -122,7 +123,7 @@ fn row(schedule: v1::Schedule) -> Option<Vec<Value>> {
         Value::time(&last.backup_end),
         if_job(last.job, Value::count(last.rows)),
         if_job(last.job, Value::count(last.bytes)),
-        Value::some_text(last.error.unwrap_or_default().message),
+        Value::some_text(last.error.map_or(last.not_restored, |error| error.message)),
         Value::time(&last_pass.finished),
         Value::time(&last_pass.backup_end),
         Value::some_text(last.sample),

@@ -3,8 +3,9 @@
 //! A shell watches a pipe from this process. When the pipe closes, even after `kill -9`, the shell
 //! stops the server and removes the server's files.
 
+mod sandbox;
+
 use holdfast_env::Env;
-use holdfast_postgres::export::Contents;
 use holdfast_postgres::schema::find_postgres_program;
 use holdfast_postgres::server::dsn::Dsn;
 use holdfast_types::{Fault, Secret};
@@ -43,15 +44,33 @@ const SETTINGS: [&str; 11] = [
     "dynamic_shared_memory_type=mmap",
     "log_min_error_statement=panic",
 ];
-const TIMESCALE_SETTINGS: [&str; 3] = [
+const TIMESCALE_SETTINGS: [&str; 4] = [
     "shared_preload_libraries=timescaledb",
+    "max_worker_processes=8",
     "timescaledb.max_background_workers=0",
     "timescaledb.telemetry_level=off",
 ];
+/// The variables that name the directories of the server's libraries and locales.
+const SEARCH_PATHS: [&str; 2] = ["LD_LIBRARY_PATH", "LOCPATH"];
 /// Another program may take a free port before the server does.
 const PORT_ATTEMPTS: usize = 3;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-const OTHER_SERVER: &str = "or name a server for a scratch database: --server postgres://ROLE@HOST";
+/// The group of a server that root starts. No system assigns it, so other processes of `nobody` can neither enter
+/// the server's directory nor look into its processes.
+const UNASSIGNED_GROUP: u32 = 65_521;
+
+/// What a private server is for.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct ServerNeeds<'a> {
+    /// The lowest major version.
+    pub major: u32,
+    /// Whether the backup has TimescaleDB, which must be loaded at the start.
+    pub has_timescale: bool,
+    /// Further settings, as `name=value`.
+    pub settings: &'a [&'a str],
+    /// If set, the server is confined: it writes only below this directory, and connects to nothing.
+    pub sandbox: Option<&'a Path>,
+}
 
 /// A running server that only this machine reaches, and only with a random password.
 #[derive(Debug)]
@@ -68,36 +87,43 @@ struct ServerDirectory {
 }
 
 impl PrivateServer {
-    /// Starts a server that can hold `contents`. `tools` is searched first for its programs.
-    /// `directory` must be empty, and is removed when the server stops.
+    /// Starts a server. `tools` is searched first for its programs. `directory` must be empty, and is
+    /// removed when the server stops.
     pub async fn start(
         env: &Env,
-        contents: &Contents,
+        needs: ServerNeeds<'_>,
         tools: Option<&str>,
         directory: &Path,
     ) -> Result<Self, Fault> {
-        let major = contents.server_major();
-        let initdb = find_postgres_program(env, "initdb", major, tools).await.ok_or_else(|| {
-            Fault::unsupported(format!("this machine has no server programs of PostgreSQL {major} or newer"))
-                .hint(format!("install them (postgresql-{major}), name their directory with --pg-tools, {OTHER_SERVER}"))
-        })?;
+        let major = needs.major;
+        let initdb = find_postgres_program(env, "initdb", major, tools)
+            .await
+            .ok_or_else(|| {
+                Fault::unsupported(format!(
+                    "this machine has no server programs of PostgreSQL {major} or newer"
+                ))
+                .hint(format!(
+                    "install them (postgresql-{major}), name their directory with --pg-tools"
+                ))
+            })?;
         let mut random = [0; 16];
         env.entropy.fill(&mut random);
         let password = format!("{:032x}", u128::from_be_bytes(random));
         let mut settings = SETTINGS.to_vec();
-        if contents.has_extension("timescaledb") {
+        settings.extend(needs.settings);
+        if needs.has_timescale {
             settings.extend(TIMESCALE_SETTINGS);
         }
         let starting = async {
             let initdb = fs::canonicalize(initdb)?;
             let home = ServerDirectory::create(directory).await?;
             home.initialise(&initdb, &password).await?;
-            home.serve(&initdb.with_file_name("postgres"), &settings)
-                .await
+            let postgres = initdb.with_file_name("postgres");
+            home.serve(&postgres, &settings, needs.sandbox).await
         };
         let (supervisor, port) = starting.await.map_err(|error| {
             Fault::precondition(format!("cannot start a private server: {error}"))
-                .hint(format!("check TMPDIR and --pg-tools, {OTHER_SERVER}"))
+                .hint(format!("check --pg-tools and {}", directory.display()))
         })?;
         let mut dsn: Dsn =
             format!("postgres://{ROLE}@127.0.0.1:{port}/postgres?sslmode=disable").parse()?;
@@ -119,11 +145,11 @@ impl ServerDirectory {
         fs::set_permissions(&path, Permissions::from_mode(0o700))?;
         let mut account = None;
         if rustix::process::geteuid().is_root() {
-            let user = read_id_of_nobody("-u").await?;
-            let group = read_id_of_nobody("-g").await?;
-            fs::set_permissions(parent, Permissions::from_mode(0o711))?;
-            chown(&path, Some(user), Some(group))?;
-            account = Some((user, group));
+            let user = read_id_of_nobody().await?;
+            chown(parent, None, Some(UNASSIGNED_GROUP))?;
+            fs::set_permissions(parent, Permissions::from_mode(0o710))?;
+            chown(&path, Some(user), Some(UNASSIGNED_GROUP))?;
+            account = Some((user, UNASSIGNED_GROUP));
         }
         Ok(Self { path, account })
     }
@@ -131,8 +157,9 @@ impl ServerDirectory {
     /// Returns a command that gets neither this process's secrets nor the terminal's signals.
     fn command(&self, program: &Path) -> Command {
         let mut command = Command::new(program);
-        let kept = ["PATH", "LD_LIBRARY_PATH", "LOCPATH"]
+        let kept = SEARCH_PATHS
             .into_iter()
+            .chain(["PATH"])
             .filter_map(|name| Some((name, std::env::var_os(name)?)));
         command
             .current_dir(&self.path)
@@ -175,7 +202,12 @@ impl ServerDirectory {
     }
 
     /// Starts the server, and returns its supervisor and its port.
-    async fn serve(&self, postgres: &Path, settings: &[&str]) -> io::Result<(Child, u16)> {
+    async fn serve(
+        &self,
+        postgres: &Path,
+        settings: &[&str],
+        sandbox: Option<&Path>,
+    ) -> io::Result<(Child, u16)> {
         for _ in 0..PORT_ATTEMPTS {
             let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?
                 .local_addr()?
@@ -186,11 +218,14 @@ impl ServerDirectory {
                 .arg(postgres)
                 .args(["-D", "data", "-p", &port.to_string()]);
             command.args(settings.iter().flat_map(|setting| ["-c", setting]));
-            let mut supervisor = command
+            command
                 .stdin(Stdio::piped())
                 .stdout(Stdio::piped())
-                .stderr(Stdio::null())
-                .spawn()?;
+                .stderr(Stdio::null());
+            let mut supervisor = match sandbox {
+                Some(writable) => sandbox::spawn(&mut command, postgres, writable)?,
+                None => command.spawn()?,
+            };
             let mut output = supervisor.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
             tokio::select! {
                 biased;
@@ -216,9 +251,9 @@ impl ServerDirectory {
     }
 }
 
-async fn read_id_of_nobody(kind: &str) -> io::Result<u32> {
+async fn read_id_of_nobody() -> io::Result<u32> {
     let printed = Command::new("id")
-        .args([kind, "nobody"])
+        .args(["-u", "nobody"])
         .output()
         .await?
         .stdout;

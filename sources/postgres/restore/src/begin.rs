@@ -53,8 +53,11 @@ pub(crate) async fn begin_restore(
     layer_reader: &dyn LayerReader,
 ) -> Result<Vec<LoggedRelation>, Fault> {
     let server = &resources.server;
-    // An earlier attempt may have ended before the notes of its selection reached the job.
-    resources.forget(restore.job);
+    // An earlier attempt may have ended before the notes of its selection reached the job. A private server has
+    // no earlier attempt, and its selection was fitted to it.
+    if !restore.job_options.private_server {
+        resources.forget(restore.job);
+    }
     let is_standby = restore.job_options.purpose().is_of_standby();
     let selection = resources
         .selector

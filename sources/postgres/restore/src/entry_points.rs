@@ -15,6 +15,7 @@ use crate::begin::begin_restore;
 use crate::discard::discard_restore;
 use crate::finish::finish_restore;
 use crate::load::select_and_load;
+use crate::plan::private_server;
 use crate::plan::report::check_restore;
 use crate::resources::{Resources, SessionLimits};
 
@@ -46,6 +47,30 @@ impl Restorer {
     pub fn with_streams(mut self, streams: usize) -> Self {
         self.resources.limits = SessionLimits::new(streams);
         self
+    }
+
+    /// Sets the server memory that index builds share, in MiB.
+    #[must_use]
+    pub fn with_index_memory(mut self, mib: u64) -> Self {
+        self.resources.limits.index_memory = mib;
+        self
+    }
+
+    /// Prepares a restore test whose server is new, and its own. Returns why that server cannot hold the backup,
+    /// if so.
+    ///
+    /// # Errors
+    /// Any error from the server or the layer reader.
+    pub fn prepare_private_server<'a>(
+        &'a self,
+        restore: &'a LoggedRestore,
+        layer_reader: &'a dyn LayerReader,
+    ) -> BoxFuture<'a, Result<Option<Fault>, Fault>> {
+        Box::pin(private_server::prepare(
+            &self.resources,
+            restore,
+            layer_reader,
+        ))
     }
 
     /// Lends the resources to a standby's steps.

@@ -66,6 +66,7 @@ pub use destination::marks::Marks;
 pub use destination::search_paths::set_path;
 pub(crate) use finish::publish::REPLACED;
 pub use holdfast_postgres_state::RowBlock;
+pub use load::NoProgress;
 pub(crate) use load::copy::verify_noted;
 pub use load::copy::{
     LoadOutcome, LoadTarget, copy, load_noted, prefer_fast_compression, without_values,

@@ -128,7 +128,8 @@ pub(crate) enum OnRejection {
 }
 
 /// Discards the progress of rows that are loaded outside a span.
-pub(crate) struct NoProgress;
+#[derive(Debug)]
+pub struct NoProgress;
 
 #[async_trait]
 impl LoadProgress for NoProgress {

@@ -13,6 +13,7 @@ pub(crate) mod needed_roles;
 mod objects;
 mod other_application;
 pub(crate) mod patterns;
+pub(crate) mod private_server;
 pub(crate) mod report;
 mod rights;
 mod settings;

@@ -19,7 +19,7 @@ use crate::{IndexLimits, RestoreServer};
 /// The least number of sessions that compare rows and build indexes.
 const MIN_SESSIONS: usize = 4;
 
-/// The server memory that those sessions share, in MiB.
+/// The server memory that those sessions share by default, in MiB.
 const INDEX_MEMORY_MIB: u64 = 1024;
 
 /// The usual time of a login.
@@ -69,6 +69,8 @@ pub struct SessionLimits {
     streams: Semaphore,
     /// The number of sessions for work that is not split into spans.
     pub(crate) sessions: usize,
+    /// The server memory that they share, in MiB.
+    pub(crate) index_memory: u64,
     load_sessions: OpenSessions,
     /// Held by the load that gets the next free connection.
     next_load: tokio::sync::Mutex<()>,
@@ -79,6 +81,7 @@ impl Default for SessionLimits {
         Self {
             streams: Semaphore::new(Semaphore::MAX_PERMITS),
             sessions: MIN_SESSIONS,
+            index_memory: INDEX_MEMORY_MIB,
             load_sessions: OpenSessions::default(),
             next_load: tokio::sync::Mutex::default(),
         }
@@ -99,7 +102,7 @@ impl SessionLimits {
     pub fn for_indexes(&self) -> IndexLimits {
         IndexLimits {
             sessions: self.sessions,
-            memory: INDEX_MEMORY_MIB,
+            memory: self.index_memory,
         }
     }
 

@@ -58,14 +58,19 @@ impl Selector {
             return Ok(selection);
         }
         let selection = self.select(restore, None, layer_reader);
-        let selection = Arc::new(Box::pin(selection).await?);
+        Ok(self.keep(restore.job, Box::pin(selection).await?))
+    }
+
+    /// Caches a job's selection.
+    pub(crate) fn keep(&self, job: JobId, selection: Selection) -> Arc<Selection> {
+        let selection = Arc::new(selection);
         let mut kept = lock(&self.selections);
-        kept.retain(|(job, _)| *job != restore.job);
+        kept.retain(|(owner, _)| *owner != job);
         if kept.len() >= KEPT_SELECTIONS {
             kept.remove(0);
         }
-        kept.push((restore.job, Arc::clone(&selection)));
-        Ok(selection)
+        kept.push((job, Arc::clone(&selection)));
+        selection
     }
 
     /// Selects what a restore reads, without the provider's databases and tables.

@@ -44,7 +44,9 @@ pub(crate) fn note_untested(restore: &LoggedRestore) {
     if !restore.job_options.purpose().is_test() {
         return;
     }
-    restore.notes.add(if restore.options.owners {
+    restore.notes.add(if restore.job_options.private_server {
+        "not tested: the roles' logins and settings, and tablespaces"
+    } else if restore.options.owners {
         "not tested: creating the roles and tablespaces, as on an empty server"
     } else {
         "not tested: creating the roles and tablespaces, and giving the objects to their owners; \

@@ -21,7 +21,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 31] = [
     ("collection", &["env", "format", "http", "types"]),
     ("keys", &["env", "format", "http", "types"]),
     ("mvcc", &["env", "proto", "source", "types"]),
-    ("postgres-local", &["env", "postgres", "types"]),
+    ("postgres-local", &["env", "postgres", "source", "types"]),
     ("test-ports", &[]),
     ("postgres-testing", &["test-ports"]),
     ("test-application", &["postgres-testing"]),

@@ -16,6 +16,9 @@ pub(crate) async fn restore(
 ) -> Result<(), Halt> {
     match (work, spec.job_options.purpose()) {
         (_, RestorePurpose::Undo(undo)) => Box::pin(undo::run(context, spec, undo, work)).await,
+        (_, RestorePurpose::Test(_)) if spec.job_options.private_server => {
+            Box::pin(super::private_test::run(context, spec, work)).await
+        }
         (Work::Plan { member, .. }, _) => super::logged_plan::run(context, spec, *member).await,
         (Work::Span(span), _) => super::logged_span::run(context, spec, span).await,
         (Work::Finish { member, .. }, RestorePurpose::Standby(options)) => {

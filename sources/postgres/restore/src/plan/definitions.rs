@@ -6,6 +6,7 @@ use holdfast_postgres_schema::{
     Archive, Clause, Entry, EntryId, Kind, Lookups, MaterializedView, Plan, PlanOptions,
 };
 use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::provider::Provider;
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, RestoreOptions, RestorePurpose};
 use std::collections::{BTreeMap, BTreeSet};
@@ -86,6 +87,9 @@ pub async fn read_definitions(
     ));
     differences.extend(placement.share.describe_former_admins(&made, target));
     differences.extend(remove_forbidden(&mut made, options, target));
+    if is_test {
+        differences.extend(remove_foreign_servers(&mut made, target));
+    }
     if let Some(prepared) = placement.prepared() {
         differences.extend(prepared.remove_from_archive(&mut made, &newest.catalog.facts));
     }
@@ -170,6 +174,25 @@ fn find_closed_tables(archive: &Archive, target: &TargetFacts) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// Removes a restore test's foreign servers and their dependents, if its role can create no wrapper for them. A
+/// provider may allow that.
+fn remove_foreign_servers(archive: &mut Archive, target: &TargetFacts) -> Option<Finding> {
+    if target.is_superuser || target.provider != Provider::Own {
+        return None;
+    }
+    let vital = archive.vital();
+    let servers: BTreeSet<EntryId> = (archive.entries.iter())
+        .filter(|entry| entry.label == "SERVER" && !vital.contains(&entry.id))
+        .map(|entry| entry.id)
+        .collect();
+    if servers.is_empty() {
+        return None;
+    }
+    archive.remove(&archive.with_dependents(servers));
+    let how = "not tested, nor what depends on them: only a superuser may create their wrappers";
+    Some(Finding::changed("foreign servers", how))
 }
 
 /// Removes what only another role may do, and no application misses.
