@@ -52,6 +52,7 @@ fn come_back(provider: Provider, targets: &[Provider]) {
     }
     let protect = machine.protect_at(&server.dsn(&database), &options);
     machine.expect(&protect, 0, "shop is protected");
+    machine.expect("holdfast schedule show shop", 0, "passed at");
 
     // A trigger on orders must not count them a second time.
     let accident = application.migrate(

@@ -144,7 +144,7 @@ async fn a_test_does_without_an_extension_that_the_worker_lacks_or_says_why_not(
     assert!(!result.passed && result.error.is_none(), "{result:?}");
     assert!(result.not_restored.contains("\"rare\""), "{result:?}");
     assert_eq!(restore_test(&cluster, "shop").await.last_pass, Some(passed));
-    let health = cluster.command(&["health"]);
+    let health = cluster.command(&["health", "shop"]);
     assert_ends(&health, 0, "not tested: a restore of source shop");
     let statement = "SELECT result FROM [SHOW SCHEDULES FOR RESTORE TEST]";
     assert_ends(&cluster.command(&["sql", statement]), 0, "NOT RESTORED");

@@ -89,8 +89,13 @@ impl JobSpec {
 impl RestoreSpec {
     fn describe_state(&self) -> String {
         let full = self.layers.first().map(|(path, _)| path.full.as_str());
+        let place = if self.job_options.private_server {
+            "ON A PRIVATE SERVER FOR"
+        } else {
+            "INTO"
+        };
         format!(
-            "{} FROM '{}' IN '{}' AS OF SYSTEM TIME '{}' INTO SOURCE {}",
+            "{} FROM '{}' IN '{}' AS OF SYSTEM TIME '{}' {place} SOURCE {}",
             self.target,
             full.unwrap_or_default(),
             self.collection,

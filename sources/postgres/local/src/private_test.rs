@@ -14,7 +14,7 @@ use holdfast_source::{LayerReader, LoggedRestore, PrivateTestOutcome, PrivateTes
 use holdfast_types::{ByteCount, Digest, ErrorCode, Fault, TestSample};
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -180,9 +180,13 @@ fn choose_directory(work_dir: &str) -> PathBuf {
     if !rustix::process::geteuid().is_root() {
         return work_dir.join("restore-test");
     }
-    let parent = std::env::var_os("TMPDIR").unwrap_or_else(|| "/var/tmp".into());
+    let is_open = |path: &Path| fs::metadata(path).is_ok_and(|own| own.mode() & 0o001 != 0);
+    let parent = std::env::var_os("TMPDIR")
+        .and_then(|path| fs::canonicalize(path).ok())
+        .filter(|path| path.ancestors().all(is_open))
+        .unwrap_or_else(|| "/var/tmp".into());
     let digest = Digest::of(work_dir.as_os_str().as_encoded_bytes()).to_string();
-    Path::new(&parent).join(format!("holdfast-restore-test-{digest:.16}"))
+    parent.join(format!("holdfast-restore-test-{digest:.16}"))
 }
 
 /// Creates `parent`, which must be new, and a directory in it. That has a new name each time, because the

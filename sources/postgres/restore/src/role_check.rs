@@ -135,6 +135,10 @@ async fn compare_and_mend(
         roles_have_moved_on: is_test || is_alive(session, catalog).await?,
     };
     let mut differences = comparison.compare();
+    if restore.job_options.private_server {
+        // Its roles are meant to lack their logins and settings.
+        differences.remarks.clear();
+    }
     if !is_test {
         revoke_defaults(session, &mut differences).await?;
         give_directly(

@@ -191,6 +191,10 @@ fn remove_foreign_servers(archive: &mut Archive, target: &TargetFacts) -> Option
         return None;
     }
     archive.remove(&archive.with_dependents(servers));
+    // A user mapping does not name its server among its needs.
+    archive
+        .entries
+        .retain(|entry| entry.label != "USER MAPPING");
     let how = "not tested, nor what depends on them: only a superuser may create their wrappers";
     Some(Finding::changed("foreign servers", how))
 }

@@ -159,6 +159,11 @@ async fn fit_extensions(
                 && !entry.needs.iter().any(|need| by_id.contains_key(need))
         });
         skipped.extend(own_rights.map(|entry| entry.id));
+        // Nor does a user mapping refer to its server.
+        if entries().any(|entry| entry.label == "SERVER" && skipped.contains(&entry.id)) {
+            let mappings = entries().filter(|entry| entry.label == "USER MAPPING");
+            skipped.extend(mappings.map(|entry| entry.id));
+        }
         database.without.entries.extend(skipped);
         restore.notes.add(format!(
             "not tested: extension {name}, which the worker's PostgreSQL cannot create, and {}",
