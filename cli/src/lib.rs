@@ -38,7 +38,6 @@ mod table_name;
 mod temporary;
 mod text_file;
 mod typed_line;
-mod unscheduled_holds;
 mod views;
 
 use holdfast_env::Env;

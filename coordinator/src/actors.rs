@@ -9,12 +9,14 @@
 //! | lease keeper | ends the leases of workers that fell silent |
 //! | outage watch | records the outages that no worker reports |
 //! | hold watch | monitors the holds on log-based members |
+//! | chain closer | ends the chains that have lost their schedule |
 //! | key watch | seals secrets again when the cluster key has changed |
 //! | schedule clock | submits the backups that are due |
 //! | starter, hold releaser | perform one kind of effect each ([`effect_runner`]) |
 //!
 //! An actor that serves one kind of job is in that kind's folder of [`crate::jobs`].
 
+mod chain_closer;
 pub(crate) mod committer;
 pub(crate) mod dispatcher;
 pub(crate) mod effect_runner;

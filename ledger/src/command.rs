@@ -32,7 +32,8 @@ use crate::version_1;
 /// and `split_tables`, the promotion of a cutover, and the samples of restore tests.
 /// Level 5 adds the recovery from a wrong clock, lost commits, the transaction for which a new database waits,
 /// the pause for an upgrade of PostgreSQL, the changed settings of a follower, and restore tests without a job.
-/// Level 6 adds the shortfalls that a user accepts, the errors that name them, and the logins that sources remember.
+/// Level 6 adds the shortfalls that a user accepts, the errors that name them, the logins that sources remember,
+/// restore tests on private servers, and the closing of a chain that has lost its schedule.
 pub const COMMAND_LEVEL: u32 = 6;
 
 /// The command level from which the ledger recovers from a clock that was ahead.

@@ -8,6 +8,8 @@ use holdfast_types::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::schedule::ScheduleRecord;
+
 /// A hold. It is kept while its job or chain may need the history, then released on each member,
 /// and then forgotten.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +32,18 @@ pub struct HoldRecord {
     /// [`Self::position`], which are in the chain's collected log.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub has_log: bool,
+    /// Set once the schedule of its chain is gone, or needs the chain no more.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub closing: Option<Box<ChainClosing>>,
+}
+
+/// What the leader needs to give a chain its last incremental, after which it drops the hold.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChainClosing {
+    /// The schedule as it was, with its keys and the credentials of its stores.
+    pub schedule: ScheduleRecord,
+    /// The hold's job at that time. Only a later backup has all commits up to that time.
+    pub after: JobId,
 }
 
 /// The chain that a hold serves. The next incremental reads from the end of the chain's newest

@@ -69,7 +69,7 @@ pub use command::{
 pub use effect::Effect;
 pub use file_list::ManifestEntry;
 pub use follow::{FollowedDatabase, layer_for_follower};
-pub use hold::{ChainHold, FormerHold, HoldRecord};
+pub use hold::{ChainClosing, ChainHold, FormerHold, HoldRecord};
 pub use invariants::{InvariantId, Violation};
 pub use job::{Counters, FailureReason, Job, JobError, Transition};
 pub use job_body::{ExpiredChain, FinishResult, SweepTotals};

@@ -89,13 +89,10 @@ pub enum RunDecision {
 }
 
 impl ScheduleRecord {
-    /// Returns whether its fulls start no chain. Incrementals and a recovery point need one, whatever its
-    /// options say.
+    /// Returns whether its fulls start no chain. Only incrementals and a recovery point need one.
     #[must_use]
     pub fn keeps_no_hold(&self) -> bool {
-        let options = &self.template.job_options;
-        options.no_chain
-            && options.recovery_point.is_none()
+        self.template.job_options.recovery_point.is_none()
             && self.layer != ScheduledLayer::Incremental
             && self.partner.is_none()
     }

@@ -64,7 +64,12 @@ impl Ledger {
         for (name, user) in &mut self.users {
             visit(SealPurpose::Verifier(name.clone()), Some(&mut user.sealed));
         }
-        for schedule in self.schedules.values_mut() {
+        let closings = self
+            .holds
+            .values_mut()
+            .filter_map(|hold| hold.closing.as_mut());
+        let former_schedules = closings.map(|closing| &mut closing.schedule);
+        for schedule in self.schedules.values_mut().chain(former_schedules) {
             let template = Arc::make_mut(&mut schedule.template);
             let uris = template.access.sealed.as_mut();
             visit(credential(&template.collection), uris);

@@ -181,6 +181,7 @@ impl Operator {
             into,
             more_into,
             revision_history: history,
+            start_chain: (is_log && layer == Layer::Full(true)).then_some(true),
             layer: Some(layer),
             options: (!given.is_empty()).then_some(v1::JobOptions { given }),
             ..v1::SubmitBackupRequest::default()

@@ -226,7 +226,7 @@ pub(crate) fn wait(config: &Config) -> Duration {
 }
 
 /// Runs each full schedule once more after the faults end, and checks that its backup succeeds.
-/// Then drops all schedules, so that no new job starts.
+/// Then drops all schedules, so that only the last incrementals of their chains still start.
 pub(crate) async fn run_each_and_drop(script: &Script) -> Result<(), Failure> {
     let all = surely(|| script.client.list_schedules()).await?.schedules;
     for schedule in all.iter().filter(|schedule| schedule.backup_type == "FULL") {
@@ -243,6 +243,15 @@ pub(crate) async fn run_each_and_drop(script: &Script) -> Result<(), Failure> {
         control(script, schedule.id, "drop").await?;
     }
     Ok(())
+}
+
+/// Returns whether the log-based source still keeps its log for a chain of its schedule.
+pub(crate) async fn has_slots(script: &Script) -> Result<bool, Failure> {
+    if !script.config.schedules {
+        return Ok(false);
+    }
+    let holds = surely(|| script.client.cluster_status()).await?.holds;
+    Ok(holds.iter().any(|hold| hold.collection == LOG_TIMETABLE))
 }
 
 async fn control(script: &Script, schedule: u64, verb: &str) -> Result<(), Failure> {

@@ -324,6 +324,12 @@ impl Script {
         schedule_operator::run_each_and_drop(self).await?;
         // Wait for the jobs that schedules started in the meantime.
         self.end_all().await?;
+        while schedule_operator::has_slots(self).await? {
+            tokio::time::sleep(LOOK_INTERVAL).await;
+            self.end_all().await?;
+        }
+        // The oracle must have seen the last incrementals of their chains.
+        self.end_all().await?;
         self.progress.enter(Stage::Audit);
         Ok(())
     }
@@ -409,6 +415,7 @@ impl Script {
                 into,
                 more_into,
                 revision_history: history,
+                start_chain: (source == LOG_SOURCE && layer == Layer::Full(true)).then_some(true),
                 layer: Some(layer),
                 ..v1::SubmitBackupRequest::default()
             };

@@ -13,7 +13,11 @@ use crate::notifications::receivers::Webhook;
 type Case = (&'static str, i32, &'static str);
 
 const BACKUPS: &[Case] = &[
-    ("backup shop INTO ./c --database shop", 0, "succeeded"),
+    (
+        "backup shop INTO ./c --database shop --start-chain",
+        0,
+        "succeeded",
+    ),
     (
         "backup shop INTO ./c --database shop --append",
         0,

@@ -416,7 +416,7 @@ async fn a_changed_password_is_reported_while_open_connections_still_work() {
 }
 
 #[tokio::test]
-async fn the_slots_of_a_former_collection_are_pruned() {
+async fn the_slots_of_a_former_collection_go_once_the_new_one_has_a_chain() {
     let (fleet, server, shop) = start_shop();
     fleet.apply(&shop, "--init --yes").assert_ok();
     wait_for_follower(&fleet).await;
@@ -426,20 +426,7 @@ async fn the_slots_of_a_former_collection_are_pruned() {
     );
 
     let moved = format!("{shop}into = 'external://main/moved'\n");
-    assert_ends(
-        &fleet.apply(&moved, "--yes --prune"),
-        0,
-        "drop the old slots",
-    );
-    eventually("the old slots are spare", || async {
-        let check = fleet.apply(&moved, "--check --prune");
-        check
-            .stdout
-            .contains("- slots of shop for file://")
-            .then_some(())
-    })
-    .await;
-    fleet.apply(&moved, "--yes --prune").assert_ok();
+    fleet.apply(&moved, "--yes").assert_ok();
     let has_only_new_slots =
         format!("bool_and(slot_name <> '{old_slot}') FROM pg_replication_slots");
     wait_for_sql(&server, "shop", &has_only_new_slots).await;

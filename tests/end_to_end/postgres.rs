@@ -35,6 +35,7 @@ fn databases(names: &[&str]) -> Option<v1::Target> {
 fn backup(cluster: &Cluster, append: bool, history: bool) -> v1::SubmitBackupRequest {
     v1::SubmitBackupRequest {
         source: SOURCE.to_owned(),
+        start_chain: (!append).then_some(true),
         ..cluster.backup_request(append, history)
     }
 }

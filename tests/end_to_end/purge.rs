@@ -99,7 +99,7 @@ impl Service {
             .call("source add shop --member only=$SERVER/postgres")
             .assert_ok();
         service
-            .call("backup shop --into file://$PWD/var/backups/holdfast/shop")
+            .call("backup shop --into file://$PWD/var/backups/holdfast/shop --start-chain")
             .assert_ok();
         assert!(service.has_leftovers());
         service

@@ -75,6 +75,7 @@ impl ProxiedBank {
         let request = v1::SubmitBackupRequest {
             source: SOURCE.to_owned(),
             target: Some(whole_database(&self.bank)),
+            start_chain: Some(true),
             ..self.cluster.backup_request(false, false)
         };
         let submitted = self.cluster.client().submit_backup(request).await;

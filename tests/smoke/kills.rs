@@ -379,9 +379,10 @@ async fn a_busy_postgres_database_comes_back_although_a_worker_and_the_leader_ar
         databases: vec![bank.clone()],
         tables: Vec::new(),
     });
-    let backup = |cluster: &Cluster, append| v1::SubmitBackupRequest {
+    let backup = |cluster: &Cluster, append: bool| v1::SubmitBackupRequest {
         source: "shop".to_owned(),
         target: target.clone(),
+        start_chain: (!append).then_some(true),
         ..cluster.backup_request(append, false)
     };
 

@@ -129,7 +129,7 @@ pub struct BackupArgs {
     )]
     pub server: Option<RawAddress>,
     /// Retain the server's log from now on, so that incrementals can follow
-    #[arg(long, conflicts_with = "append", help_heading = HERE)]
+    #[arg(long, conflicts_with_all = ["append", "no_chain"])]
     pub start_chain: bool,
     /// Read large tables from this streaming replica of the server
     #[arg(long, value_name = "postgres://ROLE@HOST", help_heading = HERE)]

@@ -53,8 +53,8 @@ pub enum ScheduleCommand {
         /// The schedule's number, or its label
         schedule: String,
     },
-    /// Remove a schedule; removing a full schedule also removes its incremental schedule. Jobs
-    /// continue, and backups are kept
+    /// Remove a schedule; removing a full schedule also removes its incremental schedule. Its
+    /// backups are kept, and its replication slots go after a last incremental
     #[command(aliases = ["drop", "rm", "delete"])]
     Remove {
         /// The schedule's number, or its label

@@ -23,7 +23,6 @@ use crate::follow::{announce, follow_to_end, report_stored};
 use crate::local_cluster::LocalCluster;
 use crate::one_shot::{OneShot, TypedRequest, open_server, read_server};
 use crate::requests::fields::{print_resolved_time, wire_target, wire_text};
-use crate::unscheduled_holds::note_unscheduled;
 use crate::views::StoredView;
 use crate::{keys, loss_alarms, typed_line};
 
@@ -115,7 +114,7 @@ fn reject_backups_subcommand(words: &[String]) -> Result<(), Fault> {
 
 async fn run_by_cluster(
     context: &Context,
-    mut arguments: BackupArgs,
+    arguments: BackupArgs,
     encryption: Option<v1::EncryptionKeys>,
     source: String,
     into: Vec<CollectionArg>,
@@ -127,12 +126,6 @@ async fn run_by_cluster(
         )
         .hint("give the source its replica with `holdfast source update`"));
     }
-    if arguments.start_chain {
-        return Err(Fault::invalid(
-            "--start-chain requires the address of a server, not a registered source",
-        )
-        .hint("leave it out: every full backup of a source starts a chain"));
-    }
     let into = first_and_others(context.cluster_uris(&into)?);
     let without_cluster = |fault| {
         let remedy = "to back up a server without a cluster, give its address: postgres://ROLE@HOST/DATABASE";
@@ -140,28 +133,18 @@ async fn run_by_cluster(
     };
     let api = context.client().map_err(without_cluster)?;
     let detach = arguments.detach;
-    // Earlier releases know this option only as a field of the request.
-    let start_chain = arguments.options.parsed.no_chain.then_some(false);
-    if let Some(wire) = &mut arguments.options.wire {
-        wire.given.retain(|option| option.name != "no_chain");
-    }
+    let start_chain = arguments.start_chain.then_some(true);
     let request = v1::SubmitBackupRequest {
         encryption,
         ..request(arguments, source, into, start_chain)?
     };
-    let is_full = request.layer == Some(v1::submit_backup_request::Layer::Full(true));
-    let name = request.source.clone();
     let submitted = api.submit_backup(request).await.map_err(without_cluster)?;
     let job = submitted.job;
     announce(context, submitted, detach);
     if detach {
         return Ok(Exit::Ok);
     }
-    let exit = follow_to_end(context, &api, job).await?;
-    if is_full {
-        note_unscheduled(context, &api, &name).await;
-    }
-    Ok(exit)
+    follow_to_end(context, &api, job).await
 }
 
 /// Runs the backup in this process.
@@ -347,7 +330,7 @@ async fn without_chain(cluster: &LocalCluster, source: String, fault: Fault) -> 
     fault.hint(hint)
 }
 
-/// Adds the command that starts a chain to a hint. Without a cluster, a plain full starts none.
+/// Adds the command that starts a chain to a hint. A plain full starts none.
 fn add_start_command(hint: &str) -> String {
     let start = format!("start a chain: {}", typed_line::again_as_start());
     if hint.is_empty() {

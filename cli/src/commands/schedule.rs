@@ -17,7 +17,6 @@ use crate::requests::fields::{print_resolved_time, wire_target, wire_text};
 use crate::requests::repeated_add::find_same_schedule;
 use crate::requests::schedule_update::update_schedule;
 use crate::typed_line;
-use crate::unscheduled_holds::note_unscheduled;
 use crate::views::{ControlledScheduleView, ScheduleView, SchedulesView};
 
 /// How long the command waits for the members, after it has created a schedule.
@@ -138,11 +137,6 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
             "that is only its {} backups; for all, run: {both}",
             only.backup_type.to_lowercase()
         ));
-    }
-    if verb == "drop"
-        && let Some(dropped) = found.last()
-    {
-        note_unscheduled(context, &api, &dropped.source).await;
     }
     Ok(Exit::Ok)
 }

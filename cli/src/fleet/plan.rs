@@ -247,10 +247,6 @@ impl Planner<'_> {
                 .await
                 .map(Some);
         };
-        let moves = comparison
-            .differences
-            .iter()
-            .any(|difference| difference.setting == "into");
         match plan_update(request, &comparison) {
             Ok(update) => {
                 if update.into.is_some() || update.copy.is_some() {
@@ -269,11 +265,6 @@ impl Planner<'_> {
                         "keep the former key too: all backups until the next full need it"
                             .to_owned(),
                     );
-                }
-                if moves && let Some(step) = &mut step {
-                    let advice =
-                        "after the first full there, apply with --prune to drop the old slots";
-                    step.details.push(advice.to_owned());
                 }
                 Ok(step)
             }
@@ -501,19 +492,6 @@ impl Planner<'_> {
             .filter(|pair| lacks(&fleet.schedules, &pair.full.label))
         {
             remove(&pair.full.label, Call::RemoveSchedule(pair.list_ids()));
-        }
-        for hold in &state.holds {
-            let labels: Vec<&str> = fleet
-                .schedules
-                .iter()
-                .filter(|schedule| schedule.value.request.source == hold.source)
-                .map(|schedule| schedule.name.as_str())
-                .collect();
-            // Removing a server also removes its holds, so those holds need no step of their own.
-            if !lacks(&fleet.servers, &hold.source) && state.is_spare(hold, &labels) {
-                let name = format!("of {} for {}", hold.source, hold.collection);
-                remove(&name, Call::RemoveHold(hold.id));
-            }
         }
         for server in state
             .servers

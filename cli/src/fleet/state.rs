@@ -14,7 +14,6 @@ pub(super) struct FleetState {
     pub(super) servers: Vec<v1::Source>,
     pub(super) schedules: Vec<SchedulePair>,
     pub(super) standbys: Vec<(v1::Job, v1::Standby)>,
-    pub(super) holds: Vec<v1::Hold>,
     pub(super) alarms: Vec<v1::NotificationChannel>,
     pub(super) users: Vec<v1::User>,
     pub(super) roles: Vec<v1::RoleRequest>,
@@ -43,30 +42,6 @@ impl FleetState {
             (path.is_empty() || path.starts_with('/')).then(|| place_of(&store.uri) + path)
         });
         place_of(resolved.as_deref().unwrap_or(collection))
-    }
-
-    /// Returns whether a chain's hold is of no use to a standby, or to the schedules of these labels. A hold stays
-    /// until each of those schedules has a chain of its own, so that the log has no gap.
-    pub(super) fn is_spare(&self, hold: &v1::Hold, labels: &[&str]) -> bool {
-        let has_own_chain = |pair: &SchedulePair| {
-            let place = self.locate(&pair.full.into);
-            let is_own =
-                |other: &v1::Hold| other.source == hold.source && other.collection == place;
-            place != hold.collection
-                && (pair.incremental.is_none() || self.holds.iter().any(is_own))
-        };
-        let is_served = |label: &&str| {
-            let mut pairs = self.schedules.iter();
-            pairs.any(|pair| pair.full.label == *label && has_own_chain(pair))
-        };
-        !hold.collection.is_empty()
-            && hold.left_on.is_empty()
-            && !hold.is_releasing()
-            && self
-                .standbys
-                .iter()
-                .all(|(job, _)| job.collection != hold.collection)
-            && labels.iter().all(is_served)
     }
 
     pub(super) async fn fetch(api: &dyn ControlApi) -> Result<Self, Fault> {
@@ -105,7 +80,6 @@ impl FleetState {
             standbys: standbys
                 .map(|(job, standby)| (job.clone(), standby.clone()))
                 .collect(),
-            holds: status.holds,
             alarms: api.list_channels().await?.channels,
             users: api.list_users().await?.users,
             roles: roles.collect(),

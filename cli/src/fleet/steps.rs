@@ -57,7 +57,6 @@ pub(super) enum Call {
     RemoveAlarm,
     RemoveStandby(u64),
     RemoveSchedule(Vec<u64>),
-    RemoveHold(u64),
     RemoveServer,
     RemoveStore,
 }
@@ -71,7 +70,6 @@ impl Step {
                 "schedule"
             }
             Call::AddStandby(_) | Call::RemoveStandby(_) => "standby",
-            Call::RemoveHold(_) => "slots",
             Call::PutAlarm(_) | Call::RemoveAlarm => "alarm",
             Call::PutUser(_) | Call::RemoveUser => "user",
             Call::Grant(_) | Call::Revoke(_) => "role",
@@ -160,10 +158,6 @@ impl Step {
             Call::RemoveStandby(job) => remove_standby(api, job).await,
             Call::RemoveSchedule(pair) => remove_schedules(context, api, &pair).await,
             Call::RemoveServer => Box::pin(remove_server(context, api, name)).await,
-            Call::RemoveHold(hold) => api
-                .drop_hold(v1::DropHoldRequest { hold, force: false })
-                .await
-                .map(drop),
             Call::RemoveStore => api.drop_connection(name).await,
         };
         outcome.map_err(|fault| self.blame(fault))

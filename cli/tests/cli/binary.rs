@@ -71,7 +71,14 @@ fn every_command_has_a_manual_page() {
 fn bad_usage_is_2_and_says_how() {
     for arguments in [
         &["backup", "bank"][..],
-        &["backup", "bank", "--into", "file:///b", "--start-chain"],
+        &[
+            "backup",
+            "bank",
+            "--into",
+            "file:///b",
+            "--start-chain",
+            "--append",
+        ],
         &["backup", "postgres://u@h/d", "INTO", "/b", "--detach"],
         &["restore", "/b", "postgres://u@h/d", "--into-source", "s"],
         &["fly"],

@@ -25,8 +25,8 @@ use crate::actors::hold_watch::HoldWatch;
 use crate::actors::starter::Starter;
 use crate::actors::term_loop::TermLoop;
 use crate::actors::{
-    follower_dismisser, follower_mover, key_watch, lease_keeper, lease_refresher, outage_watch,
-    schedule_clock, trend_clock,
+    chain_closer, follower_dismisser, follower_mover, key_watch, lease_keeper, lease_refresher,
+    outage_watch, schedule_clock, trend_clock,
 };
 use crate::api::ensure_identity;
 use crate::core::Core;
@@ -145,6 +145,7 @@ impl LeaderTasks {
             _loops: vec![
                 lease_keeper::start(core, &term),
                 lease_refresher::start(core, &term),
+                chain_closer::start(core, &term),
                 follower_dismisser::start(core, &term),
                 follower_mover::start(core, &term),
                 outage_watch::start(core, &term),

@@ -180,7 +180,12 @@ async fn submit_once(
     let note = if key.as_ref().is_some_and(RequestKey::is_of_a_run) {
         None
     } else {
-        fit_to_schedule(core, &mut parsed, source.kind).await?
+        let note = fit_to_schedule(core, &mut parsed, source.kind).await?;
+        // Without a schedule, only a follower would advance the chain's slot.
+        if parsed.job_options.recovery_point.is_none() {
+            parsed.start_chain.get_or_insert(false);
+        }
+        note
     };
     check_capabilities(source.kind, &parsed)?;
     // Take the time before reading the chain, so that any later write to it is detected when the

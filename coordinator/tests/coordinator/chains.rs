@@ -70,7 +70,6 @@ fn a_schedule_without_a_chain_keeps_no_hold_and_ends_an_earlier_one() {
             full_backup: "ALWAYS".into(),
             first_run: "now".into(),
             ignore_existing_backups: true,
-            options: option("no_chain", "true"),
             ..v1::CreateScheduleRequest::default()
         };
         scene.api.create_schedule(request).await.expect("made");

@@ -30,6 +30,7 @@ pub(crate) fn servers(name: &str, members: &[(&str, &str)]) -> v1::RegisterSourc
 pub(crate) fn full() -> v1::SubmitBackupRequest {
     v1::SubmitBackupRequest {
         source: "pg".into(),
+        start_chain: Some(true),
         ..crate::scene::full()
     }
 }
@@ -38,6 +39,7 @@ pub(crate) fn incremental() -> v1::SubmitBackupRequest {
     v1::SubmitBackupRequest {
         layer: Some(Layer::AppendToLatest(true)),
         revision_history: true,
+        start_chain: None,
         ..full()
     }
 }

@@ -214,6 +214,7 @@ pub(crate) async fn register_shop(scene: &Scene) {
 fn of_shop(request: v1::SubmitBackupRequest) -> v1::SubmitBackupRequest {
     v1::SubmitBackupRequest {
         source: "shop".into(),
+        start_chain: (request.layer == full().layer).then_some(true),
         ..request
     }
 }

@@ -10,8 +10,12 @@ use holdfast_types::{
 
 use super::Apply;
 use crate::command::WRONG_CLOCK_LEVEL;
-use crate::hold::{ChainHold, HoldRecord};
+use crate::hold::{ChainClosing, ChainHold, HoldRecord};
 use crate::outcome::Outcome;
+use crate::schedule::ScheduleRecord;
+
+/// The command level from which all coordinators close the chains that have lost their schedule.
+const CLOSING_LEVEL: u32 = 6;
 
 impl Apply<'_> {
     /// Returns the hold for a new backup: a new one, or its chain's. A compaction has none.
@@ -43,6 +47,7 @@ impl Apply<'_> {
                         chain: None,
                         releasing: None,
                         has_log: false,
+                        closing: None,
                     },
                 );
                 Some(new)
@@ -195,6 +200,44 @@ impl Apply<'_> {
             .collect();
         for hold in superseded {
             self.release_chain_hold(hold);
+        }
+    }
+
+    /// Marks the holds of a schedule's chains for closing, unless a schedule still needs them.
+    /// `former` is the schedule before it was changed or dropped.
+    pub(super) fn close_chains_of(&mut self, former: &ScheduleRecord) {
+        let ledger = &*self.ledger;
+        let template = &former.template;
+        let is_needed = ledger.schedules().any(|schedule| {
+            !schedule.keeps_no_hold()
+                && schedule.template.source == template.source
+                && schedule.template.collection == template.collection
+        });
+        let source = ledger.source(&template.source);
+        let has_slots = source.is_some_and(|source| source.kind.is_logged());
+        if ledger.command_level() < CLOSING_LEVEL
+            || former.keeps_no_hold()
+            || is_needed
+            || !has_slots
+        {
+            return;
+        }
+        let is_own = |hold: &&HoldRecord| {
+            // A full that is still running passes its hold to a chain later.
+            let running = || Some(&ledger.job(hold.job)?.spec().as_backup()?.collection);
+            let collection = hold.chain.as_ref().map(|chain| &chain.collection);
+            hold.source == template.source
+                && hold.releasing.is_none()
+                && collection.or_else(running) == Some(&template.collection)
+        };
+        let own: Vec<HoldId> = ledger.holds().filter(is_own).map(|hold| hold.id).collect();
+        for id in own {
+            if let Some(hold) = self.ledger.holds.get_mut(&id) {
+                hold.closing = Some(Box::new(ChainClosing {
+                    schedule: former.clone(),
+                    after: hold.job,
+                }));
+            }
         }
     }
 

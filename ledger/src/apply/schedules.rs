@@ -184,6 +184,7 @@ impl Apply<'_> {
     /// reverse.
     fn forget_schedule(&mut self, id: ScheduleId) -> Result<(), Fault> {
         let (full, incremental) = self.pair_of(id)?;
+        let former = self.schedule_mut(incremental.unwrap_or(full))?.clone();
         if id == full {
             self.ledger.schedules.remove(&full);
             self.ledger.keeps.remove(&full);
@@ -194,6 +195,7 @@ impl Apply<'_> {
         if let Some(incremental) = incremental {
             self.ledger.schedules.remove(&incremental);
         }
+        self.close_chains_of(&former);
         Ok(())
     }
 
@@ -202,7 +204,8 @@ impl Apply<'_> {
         id: ScheduleId,
         change: &ScheduleChange,
     ) -> Result<Outcome, Fault> {
-        let (full, _) = self.pair_of(id)?;
+        let (full, incremental) = self.pair_of(id)?;
+        let former = self.schedule_mut(incremental.unwrap_or(full))?.clone();
         if let Some(label) = &change.label {
             check_label(label)?;
         }
@@ -246,6 +249,7 @@ impl Apply<'_> {
                 record.former_keys.clear();
             }
         }
+        self.close_chains_of(&former);
         Ok(Outcome::Done)
     }
 

@@ -83,6 +83,7 @@ impl FaultyCluster {
         let request = v1::SubmitBackupRequest {
             source: SOURCE.to_owned(),
             target: self.target(),
+            start_chain: (!append).then_some(true),
             ..self.cluster.backup_request(append, history)
         };
         let submitted = self.cluster.client().submit_backup(request).await;

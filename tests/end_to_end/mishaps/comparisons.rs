@@ -168,7 +168,7 @@ async fn a_large_table_is_compared_on_demand_and_health_reports_the_difference()
     let into = shop.directory.path("c");
     let command = |line: &str| cluster.command(&line.split(' ').collect::<Vec<_>>());
     let backup = |more: &str| command(&format!("backup fleet INTO {into} --database shop {more}"));
-    backup("--revision-history").assert_ok();
+    backup("--revision-history --start-chain").assert_ok();
     let equal_at = || command("health --json").json()["comparisons"][0]["equal_at"].clone();
     let first = equal_at();
     assert!(first.is_string(), "{first}");
@@ -343,7 +343,7 @@ async fn a_comparison_stops_for_a_statement_that_waits_for_its_snapshot() {
         "backup fleet INTO {} --database shop",
         shop.directory.path("c")
     );
-    command(&backup).assert_ok();
+    command(&format!("{backup} --start-chain")).assert_ok();
     // At this rate, the comparison takes half a minute. The rows share one page, so they need one snapshot.
     let member = format!("--member m0={}", shop.server.dsn("postgres"));
     command(&format!("source update fleet {member} --max-rate-mib 1")).assert_ok();

@@ -1,7 +1,9 @@
-//! A manual backup does not weaken a schedule's protection.
+//! A manual backup does not weaken a schedule's protection, and neither of them fills a server's disk.
 
 use holdfast_postgres_testing::Options;
-use holdfast_tests::{Cluster, SMALL, ShopServer, assert_ends, register_servers};
+use holdfast_tests::{
+    Cluster, Output, SMALL, ShopServer, assert_ends, register_servers, wait_for_sql,
+};
 
 #[tokio::test]
 #[ignore = "long"]
@@ -50,4 +52,53 @@ async fn a_recovery_point_that_snapshot_mode_cannot_keep_is_warned_of() {
     let line = format!("schedule add fleet INTO {into} --recurring @monthly --recovery-point 1s");
     let created = cluster.command(&line.split(' ').collect::<Vec<_>>());
     assert_ends(&created, 0, "keeps no recovery point");
+}
+
+/// Starts a cluster in which `shop` is the source `fleet`.
+async fn start_fleet(shop: &ShopServer) -> Cluster {
+    let cluster = Cluster::start(SMALL).await;
+    register_servers(&cluster, "fleet", &[("m0", &shop.server, 0)]).await;
+    cluster
+}
+
+/// Runs a command, in which `~` stands for the test's directory.
+fn run(cluster: &Cluster, shop: &ShopServer, line: &str) -> Output {
+    let line = line.replace('~', &shop.directory.root().to_string_lossy());
+    cluster.command(&line.split(' ').collect::<Vec<_>>())
+}
+
+async fn wait_for_slots(shop: &ShopServer, count: usize) {
+    let sql = format!("count(*) = {count} FROM pg_replication_slots");
+    wait_for_sql(&shop.server, "shop", &sql).await;
+}
+
+#[tokio::test]
+async fn a_slot_stays_only_for_a_schedule_or_on_request_and_goes_after_its_commits() {
+    let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY)");
+    shop.types("echo a long passphrase > key").assert_ok();
+    let cluster = start_fleet(&shop).await;
+    let run = |line: &str| run(&cluster, &shop, line);
+
+    run("backup fleet INTO ~/once --database shop").assert_ok();
+    wait_for_slots(&shop, 0).await;
+    assert_ends(
+        &run("backup fleet INTO ~/once --database shop --append"),
+        4,
+        "--start-chain",
+    );
+
+    // The schedule continues the chain of a manual full.
+    run("schedule add fleet INTO ~/c --label s --database shop --recurring @monthly --full-backup @yearly \
+         --passphrase-file ~/key")
+    .assert_ok();
+    run("backup fleet INTO ~/c --database shop").assert_ok();
+    run("backup fleet INTO ~/c --database shop --append").assert_ok();
+
+    shop.sql("INSERT INTO orders VALUES (1)");
+    run("schedule remove s").assert_ok();
+    wait_for_slots(&shop, 0).await;
+    shop.sql("INSERT INTO orders VALUES (2)");
+    run("restore --from ~/c --database shop --new-db-name copy --passphrase-file ~/key")
+        .assert_ok();
+    assert_eq!(shop.server.psql("copy", "TABLE orders"), "1");
 }

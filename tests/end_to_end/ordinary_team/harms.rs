@@ -36,6 +36,7 @@ pub(super) async fn start_slow_backup(cluster: &Cluster, server: &Server) -> u64
     let request = v1::SubmitBackupRequest {
         source: "shop".to_owned(),
         target: None,
+        start_chain: Some(true),
         ..cluster.backup_request(false, false)
     };
     let submitted = cluster.client().submit_backup(request).await;

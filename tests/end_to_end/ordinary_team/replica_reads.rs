@@ -156,6 +156,7 @@ async fn a_registered_replica_is_checked_and_its_reader_gives_way_to_replay() {
     let request = v1::SubmitBackupRequest {
         source: "shop".to_owned(),
         target: None,
+        start_chain: Some(true),
         ..cluster.backup_request(false, false)
     };
     let job = cluster

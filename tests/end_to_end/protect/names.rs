@@ -344,7 +344,7 @@ fn unprotecting_all_cleans_each_server_or_says_how() {
     let address = lost.server.dsn("shop");
     for line in [
         format!("source add lost {address}"),
-        "backup lost INTO ./backups/lost --database shop --publication".to_owned(),
+        "backup lost INTO ./backups/lost --database shop --publication --start-chain".to_owned(),
         "schedule update prod --prove @yearly --prove-into lost".to_owned(),
     ] {
         machine.types(&format!("holdfast {line}")).assert_ok();

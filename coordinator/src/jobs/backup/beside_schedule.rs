@@ -36,7 +36,7 @@ pub(super) async fn fit_to_schedule(
     }
     let own = &mut parsed.job_options;
     let usual = &template.job_options;
-    let has_chain = schedule.partner.is_some() || usual.recovery_point.is_some();
+    let has_chain = !schedule.keeps_no_hold();
     let differs = has_own_keys || parsed.target != template.target || own.exclude != usual.exclude;
     let mut note = None;
     if has_chain && differs && parsed.mode == BackupMode::Full && parsed.start_chain != Some(false)
@@ -53,6 +53,10 @@ pub(super) async fn fit_to_schedule(
         note = Some(format!(
             "this backup starts no chain, so that the chain of schedule {id} goes on"
         ));
+    }
+    if has_chain && kind.is_logged() && parsed.mode == BackupMode::Full {
+        // The schedule continues the new chain.
+        parsed.start_chain.get_or_insert(true);
     }
     if parsed.start_chain != Some(false)
         && own.recovery_point.is_none()

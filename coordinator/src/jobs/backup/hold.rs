@@ -80,8 +80,8 @@ fn chain_hold(
         ),
         None if is_alone => "its full was taken without start_chain".to_owned(),
         None => {
-            "its full was taken without start_chain, the history was dropped, or a newer chain \
-             has replaced this chain"
+            "its full was taken without start_chain, its schedule was removed, the history was \
+             dropped, or a newer chain has replaced this chain"
                 .to_owned()
         }
     };
@@ -89,5 +89,5 @@ fn chain_hold(
         ErrorCode::ChainRule,
         format!("source {source} no longer retains the history needed to continue {chain}: {why}"),
     )
-    .hint("take a full backup: it starts a new chain"))
+    .hint("take a full backup with --start-chain"))
 }

@@ -23,7 +23,7 @@ use crate::syntax::{Secrets, StatementDisplay};
 /// The backup options that a schedule cannot have.
 const REFUSED: [(&str, &str); 1] = [(
     "start_chain",
-    "scheduled fulls start a chain, unless the schedule has no_chain",
+    "scheduled fulls start a chain if the schedule has incrementals or a recovery point",
 )];
 
 /// Converts a cadence to the cluster's format.

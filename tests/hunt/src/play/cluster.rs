@@ -167,7 +167,8 @@ impl<'a> Cluster<'a> {
         };
         command.arg(self.collection()).arg("--detach");
         command.args(match job {
-            Job::Full | Job::Compaction => &[][..],
+            Job::Compaction => &[][..],
+            Job::Full => &["--start-chain"],
             Job::Incremental => &["--append"],
             Job::History => &["--append", "--revision-history"],
         });

@@ -11,7 +11,7 @@ backups=(shop INTO /backups/shop --database shop --passphrase-file holdfast-shop
 holdfast schedule add "${backups[@]}" --label shop --recurring @weekly --full-backup ALWAYS \
   --first-run 2099-01-01T00:00:00Z
 
-take_full() { holdfast backup "${backups[@]}"; }
+take_full() { holdfast backup "${backups[@]}" --start-chain; }
 take_incremental() { holdfast backup "${backups[@]}" --append --revision-history; }
 expect_orders() { says shop "SELECT count(*) FROM orders" "$1"; }
 expect_prices() { says shop "SELECT sum(price) FROM $1" "$2"; }
