@@ -62,12 +62,25 @@ pub(crate) async fn read_passphrase_of_protect(
     collection: &str,
 ) -> Result<Option<v1::EncryptionKeys>, Fault> {
     // Without an answer, the job asks for the passphrase as usual.
-    let listing = async { context.client()?.list_schedules().await };
-    let mut schedules = listing.await.unwrap_or_default().schedules;
-    schedules.retain(|schedule| {
-        let keys = schedule.keys.as_ref();
-        schedule.into == collection && keys.is_some_and(|keys| keys.passphrase)
+    let listing = async {
+        let api = context.client()?;
+        Ok::<_, Fault>((api.list_schedules().await?, api.list_sources().await?))
+    };
+    let (mut listed, registered) = listing.await.unwrap_or_default();
+    // A manual backup has the keys of its source's schedule.
+    let has_backups_there = |name: &str| {
+        let own = registered
+            .sources
+            .iter()
+            .filter(|source| source.name == name);
+        let mut collections = own.flat_map(|source| &source.collections);
+        collections.any(|own| own.stores.first().is_some_and(|store| store == collection))
+    };
+    listed.schedules.retain(|schedule| {
+        schedule.keys.as_ref().is_some_and(|keys| keys.passphrase)
+            && (schedule.into == collection || has_backups_there(&schedule.source))
     });
+    let schedules = listed.schedules;
     let mut sources = schedules.iter().map(|schedule| schedule.source.as_str());
     let Some(file) = sources.find_map(find_passphrase_file) else {
         return Ok(None);

@@ -4,17 +4,18 @@ use holdfast_collection::CollectionStore;
 use holdfast_keys::KeyRing;
 use holdfast_ledger::{Ledger, ScheduleRecord};
 use holdfast_proto::v1;
-use holdfast_types::{Fault, LayerPath, ScheduleId};
+use holdfast_types::{Fault, LayerPath, ScheduleId, SourceName};
 
+use crate::access::call;
 use crate::core::Core;
 use crate::encryption::{OpenChain, open_by_any, open_chain, read_ring};
 use crate::jobs::expiry::{find_taken_up, lineage_of_schedule};
 use crate::location::Collection;
-use crate::schedule::{former_rings, open_keys};
+use crate::schedule::{former_rings, list_source_rings, open_keys};
 
 /// The keys of a request that only reads.
 pub(crate) enum ReadKeys {
-    /// The caller's keys, possibly none.
+    /// The caller's keys. If there are none, a manual backup is opened with its source's.
     Given(KeyRing),
     /// The keys that this schedule stores. The access rule has checked the caller's right to them.
     Schedule(ScheduleId),
@@ -50,6 +51,11 @@ impl ReadKeys {
         full: &str,
     ) -> Result<OpenChain, Fault> {
         let id = match self {
+            Self::Given(ring) if ring.is_empty() => {
+                let rings = list_lent_rings(core, collection, full)?;
+                let (open, _) = Box::pin(open_by_any(core, store, full, ring, &rings)).await?;
+                return Ok(open);
+            }
             Self::Given(ring) => return open_chain(core, store, full, ring).await,
             Self::Schedule(id) => *id,
             Self::ScheduleIfNeeded(id) => {
@@ -120,6 +126,27 @@ impl ReadKeys {
             }
         }
         Ok(open)
+    }
+}
+
+/// Returns the keys that a caller without keys may try on a chain outside the collections of schedules: those
+/// of its source, if this cluster took the chain, and the caller has the right to them.
+pub(crate) fn list_lent_rings(
+    core: &Core,
+    collection: &Collection,
+    full: &str,
+) -> Result<Vec<KeyRing>, Fault> {
+    let address = collection.to_string();
+    let source: Option<SourceName> = core.replica.read(|ledger| {
+        let source = &ledger.catalogue().newest(&address, full)?.source;
+        let is_scheduled = ledger.schedules().any(|schedule| {
+            schedule.template.source == *source && schedule.template.collection == address
+        });
+        (!is_scheduled).then(|| source.clone())
+    });
+    match source.filter(call::has_source_keys) {
+        Some(source) => list_source_rings(core, &source),
+        None => Ok(Vec::new()),
     }
 }
 

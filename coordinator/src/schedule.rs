@@ -23,7 +23,7 @@ pub(crate) use backup_request::{additions_of, make_request};
 pub(crate) use chain_end::{ChainEnds, ends_chain};
 pub(crate) use control::control;
 pub(crate) use create::{create, is_there};
-pub(crate) use keys::{former_rings, open_keys};
+pub(crate) use keys::{former_rings, list_source_rings, open_keys};
 pub(crate) use last_incremental::take_last_incremental;
 pub(crate) use mount::check_mounted;
 pub(crate) use overdue::{awaits_first_backup, has_missed_interval, is_failing};

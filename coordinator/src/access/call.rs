@@ -85,6 +85,12 @@ pub(crate) fn check_promotion_on(source: &SourceName) -> Result<(), Fault> {
     })
 }
 
+/// Returns whether a caller has the right to the keys of this source's schedules. Work without a call has
+/// none, because it may be done for somebody who lacks that right.
+pub(crate) fn has_source_keys(source: &SourceName) -> bool {
+    current().is_some() && check_schedule_keys(source).is_ok()
+}
+
 /// Checks the right to use the keys that a schedule of this source stores.
 pub(crate) fn check_schedule_keys(source: &SourceName) -> Result<(), Fault> {
     current().map_or(Ok(()), |call| {

@@ -3,7 +3,7 @@
 use holdfast_keys::KeyRing;
 use holdfast_ledger::ScheduleRecord;
 use holdfast_proto::v1;
-use holdfast_types::{Fault, ScheduleKeys};
+use holdfast_types::{Fault, ScheduleKeys, SourceName};
 
 use crate::core::Core;
 use crate::encryption::{open_schedule_keys, read_ring};
@@ -12,6 +12,33 @@ use crate::encryption::{open_schedule_keys, read_ring};
 pub(crate) fn former_rings(core: &Core, record: &ScheduleRecord) -> Result<Vec<KeyRing>, Fault> {
     let former = record.former_keys.iter();
     let rings = former.map(|former| read_ring(open_keys(core, former.keys.as_ref())?));
+    rings.collect()
+}
+
+/// Returns the keys that the schedules of a source store: the present ones, beginning with the oldest
+/// schedule's, and then the former ones.
+pub(crate) fn list_source_rings(core: &Core, source: &SourceName) -> Result<Vec<KeyRing>, Fault> {
+    let stored = core.replica.read(|ledger| {
+        let own = || {
+            ledger
+                .schedules()
+                .filter(|schedule| schedule.template.source == *source)
+        };
+        let present = own().map(|schedule| &schedule.template.keys);
+        let former =
+            own().flat_map(|schedule| schedule.former_keys.iter().map(|former| &former.keys));
+        let mut stored: Vec<ScheduleKeys> = Vec::new();
+        for keys in present.chain(former).flatten() {
+            // Both schedules of a pair have the same keys.
+            if !stored.contains(keys) {
+                stored.push(keys.clone());
+            }
+        }
+        stored
+    });
+    let rings = stored
+        .iter()
+        .map(|keys| read_ring(open_keys(core, Some(keys))?));
     rings.collect()
 }
 

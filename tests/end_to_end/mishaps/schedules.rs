@@ -102,3 +102,22 @@ async fn a_slot_stays_only_for_a_schedule_or_on_request_and_goes_after_its_commi
         .assert_ok();
     assert_eq!(shop.server.psql("copy", "TABLE orders"), "1");
 }
+
+#[tokio::test]
+async fn a_manual_backup_into_another_collection_has_the_keys_of_its_source() {
+    let shop =
+        ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1)");
+    shop.types("echo a long passphrase > key").assert_ok();
+    let cluster = start_fleet(&shop).await;
+    let run = |line: &str| run(&cluster, &shop, line);
+    run("schedule add fleet INTO ~/c --recurring @yearly --full-backup ALWAYS --passphrase-file ~/key")
+        .assert_ok();
+
+    run("backup fleet INTO ~/other --database shop --start-chain").assert_ok();
+    run("backup fleet INTO ~/other --database shop --append").assert_ok();
+    assert_ends(&shop.types("holdfast verify ./other"), 4, "encrypted");
+    shop.types("holdfast verify ./other --passphrase-file key")
+        .assert_ok();
+    run("restore --from ~/other --database shop --new-db-name copy").assert_ok();
+    assert_eq!(shop.server.psql("copy", "TABLE orders"), "1");
+}

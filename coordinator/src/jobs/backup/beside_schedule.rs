@@ -1,6 +1,8 @@
-//! Keeps a manual backup from weakening the schedule that writes to the same collection.
+//! Keeps a manual backup from weakening the schedules of its source.
 //!
-//! A new full would replace the schedule's chain. So the backup joins the schedule if it asks for
+//! In any collection, it gets their keys unless it has its own.
+//!
+//! In a schedule's collection, a new full would replace its chain. So the backup joins the schedule if it asks for
 //! the same thing. Otherwise it stands aside if its source allows that, and is refused if not.
 
 use holdfast_ledger::{Ledger, ScheduleRecord};
@@ -9,7 +11,7 @@ use holdfast_types::{BackupMode, Fault, SourceKind};
 use super::BackupRequest;
 use crate::core::Core;
 use crate::encryption::read_ring;
-use crate::schedule::{check_mounted, former_rings, open_keys};
+use crate::schedule::{check_mounted, former_rings, list_source_rings, open_keys};
 
 /// Adapts a manual backup to its collection's schedule. Returns a note if it changed the request.
 ///
@@ -22,7 +24,7 @@ pub(super) async fn fit_to_schedule(
     kind: SourceKind,
 ) -> Result<Option<String>, Fault> {
     let Some(schedule) = core.replica.read(|ledger| find_schedule(ledger, parsed)) else {
-        return Ok(None);
+        return take_source_keys(core, parsed);
     };
     let id = schedule.id;
     let template = &schedule.template;
@@ -78,6 +80,27 @@ pub(super) async fn fit_to_schedule(
     });
     let notes: Vec<String> = joins.into_iter().chain(note).collect();
     Ok((!notes.is_empty()).then(|| notes.join("; ")))
+}
+
+/// Gives a backup without keys those of its source's schedules. Returns a note if there are any.
+fn take_source_keys(core: &Core, parsed: &mut BackupRequest) -> Result<Option<String>, Fault> {
+    if !parsed.keys.is_empty() {
+        return Ok(None);
+    }
+    let rings = list_source_rings(core, &parsed.source)?;
+    if parsed.mode != BackupMode::Full {
+        // An incremental has the keys of its chain, whichever those are.
+        parsed.former = rings;
+        return Ok(None);
+    }
+    let Some(keys) = rings.into_iter().next() else {
+        return Ok(None);
+    };
+    parsed.keys = keys;
+    let source = &parsed.source;
+    Ok(Some(format!(
+        "this backup is encrypted with the keys of the schedule of {source}"
+    )))
 }
 
 /// Returns the source's schedule for the collection. From a pair, returns the schedule of the

@@ -90,3 +90,41 @@ fn only_an_admin_of_its_source_uses_a_schedules_keys_and_only_in_its_collection(
         scene.handle.shutdown().await;
     });
 }
+
+#[test]
+fn an_operators_backup_has_the_keys_of_its_source_which_only_an_admin_reads_with() {
+    play(async {
+        let scene = two_sources().await;
+        let _worker = scene.worker("w", EU, WorkerBehaviour::Diligent(1)).await;
+        let api = &scene.api;
+        let allowed = api.allow_store(store(ELSEWHERE, "bank")).await;
+        allowed.expect("allowed");
+        let request = v1::CreateScheduleRequest {
+            encryption: keys("hush", 0),
+            ..schedule()
+        };
+        api.create_schedule(request).await.expect("a schedule");
+
+        let roles = ["restorer@bank", "operator@bank", "admin@shop"];
+        let operator = program(api, "operator", &roles).await;
+        let request = v1::SubmitBackupRequest {
+            into: ELSEWHERE.to_owned(),
+            ..full()
+        };
+        let job = operator.submit_backup(request).await.expect("a job").job;
+        scene.job_in(job, "succeeded").await;
+
+        let show = |encryption| v1::ShowBackupRequest {
+            collection: ELSEWHERE.to_owned(),
+            encryption,
+            ..Default::default()
+        };
+        let fault = operator.show_backup(show(None)).await.expect_err("no key");
+        assert!(fault.message.contains("encrypted"), "{fault}");
+        let shown = operator.show_backup(show(keys("hush", 0))).await;
+        shown.expect("the schedule's passphrase");
+        let admin = program(api, "admin", &["admin@bank"]).await;
+        admin.show_backup(show(None)).await.expect("the chain");
+        scene.handle.shutdown().await;
+    });
+}

@@ -96,9 +96,8 @@ pub(super) async fn layers(cx: Context) -> Reply {
         format!("({stores})")
     };
     let (encryption, is_typed) = find_keys(&cx, uri, subdir).await?;
-    if is_typed && encryption.is_none() {
-        return ask_for_key(&cx, None);
-    }
+    // The cluster opens a manual backup that has the keys of its source.
+    let may_lack_key = is_typed && encryption.is_none();
     let is_encrypted = encryption.is_some();
     let request = v1::ShowBackupRequest {
         encryption,
@@ -108,6 +107,7 @@ pub(super) async fn layers(cx: Context) -> Reply {
         ..v1::ShowBackupRequest::default()
     };
     let chain = match cx.api.show_backup(request).await {
+        Err(fault) if may_lack_key && !fault.is_retryable() => return ask_for_key(&cx, None),
         Err(fault) if is_encrypted && !fault.is_retryable() => {
             return ask_for_key(&cx, Some(&fault));
         }

@@ -125,17 +125,9 @@ impl SourceBackups {
         track: &Track,
         chain: &TrackChain,
     ) -> Result<v1::ShowBackupResponse, Fault> {
-        let encryption = match (
-            chain.listed.encrypted,
-            keys(cx, self.key_schedule(cx, track)),
-        ) {
-            (false, _) => None,
-            (true, None) => {
-                let fault = Fault::precondition("this backup is encrypted");
-                return Err(fault.hint("enter its passphrase or KMS key below"));
-            }
-            (true, keys) => keys,
-        };
+        let encryption = keys(cx, self.key_schedule(cx, track)).filter(|_| chain.listed.encrypted);
+        // The cluster opens a manual backup that has the keys of its source.
+        let may_lack_key = chain.listed.encrypted && encryption.is_none();
         let (collection, more_collections) = first_and_others(&track.stores);
         let request = v1::ShowBackupRequest {
             collection,
@@ -145,7 +137,13 @@ impl SourceBackups {
             log_windows: true,
             ..v1::ShowBackupRequest::default()
         };
-        cx.api.show_backup(request).await
+        match cx.api.show_backup(request).await {
+            Err(fault) if may_lack_key && !fault.is_retryable() => {
+                let fault = Fault::precondition("this backup is encrypted");
+                Err(fault.hint("enter its passphrase or KMS key below"))
+            }
+            other => other,
+        }
     }
 }
 
