@@ -33,6 +33,7 @@ mod residency;
 mod restores;
 mod schedules;
 mod slot_holders;
+mod slot_limit;
 mod sources;
 mod standbys;
 mod task_waits;

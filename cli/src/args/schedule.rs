@@ -109,6 +109,9 @@ pub struct CreateScheduleArgs {
     /// Allow a collection that already contains backups
     #[arg(long)]
     pub ignore_existing_backups: bool,
+    /// Go on in spite of a shortfall: unlimited-wal, if the server cannot limit the WAL that a slot keeps
+    #[arg(long, value_name = "NAME")]
+    pub accept: Vec<String>,
     /// Remove old backups, but keep everything restorable for this long (30d; w, d, h or min)
     #[arg(long, value_name = "AGE")]
     pub keep: Option<String>,
@@ -187,6 +190,9 @@ pub struct AlterScheduleArgs {
     /// server on a worker's machine
     #[arg(long, value_name = "SOURCE", group = "changes")]
     pub prove_into: Option<String>,
+    /// Go on in spite of a shortfall: unlimited-wal, if the server cannot limit the WAL that a slot keeps
+    #[arg(long, value_name = "NAME")]
+    pub accept: Vec<String>,
     // The complete set of keys for future chains. Incrementals continue the existing chain.
     #[command(flatten)]
     pub keys: NewKeyArgs,

@@ -233,6 +233,7 @@ fn create(
         on_previous_running: arguments.on_previous_running.to_string(),
         ignore_existing_backups: arguments.ignore_existing_backups,
         take_up_backups: false,
+        accept: arguments.accept,
         encryption: None,
         keep: arguments.keep.unwrap_or_default(),
         keep_fulls: arguments.keep_fulls,
@@ -276,6 +277,7 @@ fn alter(
     let mut into = context.cluster_uris(&into)?.into_iter();
     Ok(v1::AlterScheduleRequest {
         schedule: 0,
+        accept: arguments.accept,
         label: arguments.label,
         recurring: arguments.recurring,
         full_backup: arguments.full_backup,

@@ -73,6 +73,7 @@ pub(super) fn of_new_schedule(request: &v1::CreateScheduleRequest) -> Rule {
     .with("keep", &request.keep)
     .with("keep_fulls", request.keep_fulls())
     .with("take_up_backups", request.take_up_backups)
+    .with("accept", request.accept.join(","))
     .target(&request.target)
     .restore_test(
         Some(&request.restore_test),
@@ -89,6 +90,7 @@ pub(super) fn of_schedule_change(request: &v1::AlterScheduleRequest) -> Rule {
         .copy(request.copy.as_ref())
         .with("schedule", request.schedule)
         .with("keys", request.encryption.is_some())
+        .with("accept", request.accept.join(","))
         .with(
             "recurring",
             request.recurring.as_deref().unwrap_or_default(),

@@ -478,14 +478,14 @@ impl ControlApi for Coordinator {
             self.refuse_misspelt(&request.source, request.target.as_ref())
                 .await?;
         }
-        schedule::create(&self.core, request, is_there).await
+        schedule::create(self, request, is_there).await
     }
 
     async fn alter_schedule(
         &self,
         request: v1::AlterScheduleRequest,
     ) -> Result<v1::ListSchedulesResponse, Fault> {
-        schedule::alter(&self.core, request).await
+        schedule::alter(self, request).await
     }
 
     async fn control_schedule(

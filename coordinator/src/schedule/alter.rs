@@ -12,8 +12,8 @@ use super::create::{next_of, read_keep};
 use super::delays::EarlierPair;
 use super::pace::{FullsOption, Pace, read_zone};
 use super::view::views_of;
+use crate::Coordinator;
 use crate::access::call;
-use crate::core::Core;
 use crate::encryption::for_schedule;
 use crate::jobs::copy::settings;
 use crate::jobs::expiry::record_retention;
@@ -26,9 +26,10 @@ use crate::submit;
 /// # Errors
 /// `NotFound` if the schedule does not exist, or the error with which a change is refused.
 pub(crate) async fn alter(
-    core: &Core,
+    coordinator: &Coordinator,
     request: v1::AlterScheduleRequest,
 ) -> Result<v1::ListSchedulesResponse, Fault> {
+    let core = coordinator.core();
     submit::catch_up(core).await?;
     let now = core.env.clock.now();
     let id = ScheduleId(request.schedule);
@@ -127,6 +128,12 @@ pub(crate) async fn alter(
         core.replica
             .read(|ledger| submit::check_options_of(ledger, source, &options))?;
         change.job_options = Some(options);
+    }
+    let options = change.job_options.as_ref();
+    let needs_slots = matches!(change.pairing, Some(Pairing::Pair(..)))
+        || options.is_some_and(|options| options.recovery_point.is_some());
+    if needs_slots && full.keeps_no_hold() {
+        Box::pin(coordinator.require_slot_limit(&full.template, &request.accept)).await?;
     }
     let old_refresh = &full.template.job_options.refresh;
     let refresh = change

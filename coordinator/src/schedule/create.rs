@@ -11,6 +11,7 @@ use holdfast_types::{
 use super::pace::{FullsOption, Pace, read_zone};
 use super::retention::{RetentionRequest, set_rules};
 use super::view::views_of;
+use crate::Coordinator;
 use crate::core::Core;
 use crate::jobs::copy::settings;
 use crate::jobs::expiry::EarlierChains;
@@ -50,12 +51,14 @@ pub(crate) async fn is_there(
 ///
 /// # Errors
 /// Any error that would refuse the backup if it were submitted now. `InvalidArgument` for an
-/// invalid cadence or keyword. `AlreadyExists` for a collection that has backups.
+/// invalid cadence or keyword. `AlreadyExists` for a collection that has backups. The shortfall
+/// `unlimited-wal`.
 pub(crate) async fn create(
-    core: &Core,
+    coordinator: &Coordinator,
     request: v1::CreateScheduleRequest,
     is_there: bool,
 ) -> Result<v1::CreateScheduleResponse, Fault> {
+    let core = coordinator.core();
     let now = core.env.clock.now();
     if request.if_not_exists && request.label.is_empty() {
         return Err(Fault::invalid(
@@ -97,7 +100,11 @@ pub(crate) async fn create(
     }
     let recurring = request.restore_test.clone();
     let into = request.restore_test_into.clone();
+    let accepted = request.accept.clone();
     let template = template(core, request, ignores_existing).await?;
+    if pace.incremental.is_some() || template.job_options.recovery_point.is_some() {
+        Box::pin(coordinator.require_slot_limit(&template, &accepted)).await?;
+    }
     let test = RestoreTestOptions {
         recurring: Some(&recurring),
         into: Some(&into),

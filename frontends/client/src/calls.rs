@@ -60,7 +60,7 @@ macro_rules! control_calls {
                 create_schedule(CreateScheduleRequest) -> CreateScheduleResponse: Change, long,
                     needs calendars if schedule_uses_calendar;
                 /// Changes a schedule, including the settings that it shares with its pair.
-                alter_schedule(AlterScheduleRequest) -> ListSchedulesResponse: Change, short,
+                alter_schedule(AlterScheduleRequest) -> ListSchedulesResponse: Change, long,
                     needs calendars if change_uses_calendar;
                 /// Pauses, resumes, runs or drops a schedule.
                 control_schedule(ControlScheduleRequest) -> ControlScheduleResponse: Change, short;

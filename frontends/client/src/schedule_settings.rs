@@ -188,6 +188,7 @@ pub fn plan_update(
     let wanted = &complete_retention(wanted, comparison);
     let mut update = AlterScheduleRequest {
         schedule: comparison.schedule,
+        accept: wanted.accept.clone(),
         ..AlterScheduleRequest::default()
     };
     for difference in &comparison.differences {

@@ -163,6 +163,7 @@ impl Protection {
             restore_test: self.restore_test.clone().unwrap_or_default(),
             restore_test_into: self.restore_test_into.clone().unwrap_or_default(),
             options: Some(v1::JobOptions { given }),
+            accept: self.accept.clone(),
             ..v1::CreateScheduleRequest::default()
         }
     }

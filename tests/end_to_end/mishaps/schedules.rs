@@ -121,3 +121,30 @@ async fn a_manual_backup_into_another_collection_has_the_keys_of_its_source() {
     run("restore --from ~/other --database shop --new-db-name copy").assert_ok();
     assert_eq!(shop.server.psql("copy", "TABLE orders"), "1");
 }
+
+#[tokio::test]
+async fn a_schedule_that_keeps_slots_needs_a_limit_on_their_wal() {
+    let shop = ShopServer::with(
+        Options::default().set("max_slot_wal_keep_size", "-1"),
+        "SELECT",
+    );
+    let cluster = start_fleet(&shop).await;
+    let run = |line: &str| run(&cluster, &shop, line);
+    let sql = |statement: &str| cluster.command(&["sql", "--source", "fleet", "-e", statement]);
+
+    let add = "schedule add fleet INTO ~/c --label s --recurring @monthly --full-backup";
+    assert_ends(&run(&format!("{add} @yearly")), 4, "--accept unlimited-wal");
+    run(&format!("{add} ALWAYS")).assert_ok();
+    let update = "schedule update s --recovery-point 10s";
+    assert_ends(&run(update), 4, "max_slot_wal_keep_size");
+    run(&format!("{update} --accept unlimited-wal")).assert_ok();
+
+    let into = shop.directory.path("d");
+    let create = |options: &str| {
+        sql(&format!(
+            "CREATE SCHEDULE FOR BACKUP INTO 'file://{into}' {options} RECURRING '@monthly' FULL BACKUP '@yearly'"
+        ))
+    };
+    assert_ends(&create(""), 4, "WITH accept = ('unlimited-wal')");
+    create("WITH accept = ('unlimited-wal')").assert_ok();
+}

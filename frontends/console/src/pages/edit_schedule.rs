@@ -8,6 +8,7 @@ use maud::{Html, html};
 use std::collections::BTreeMap;
 
 use crate::components::schedules::may_change;
+use crate::components::shortfalls;
 use crate::context::Context;
 use crate::layout::NavigationEntry;
 use crate::lookup::{fetch_pair, parse_id};
@@ -129,6 +130,7 @@ fn read_request(cx: &Context, schedule: u64) -> Result<v1::AlterScheduleRequest,
             given: vec![option(interval)],
         }),
         keep: changed("keep"),
+        accept: shortfalls::read_accepted(cx),
         keep_fulls: count("fulls")?,
         keep_calendar: calendar.given(),
         copy: copy_to.map(|to| v1::CopyOptions {
@@ -171,6 +173,7 @@ async fn render(cx: &Context, id: &str, error: Option<&Fault>) -> Reply {
             (cx.csrf())
             @for (name, value) in &was { input type="hidden" name={ "was_" (name) } value=(value); }
             (controls(&typed, &full))
+            (shortfalls::render_boxes(cx, error))
             div.actions {
                 button.button.primary { "Save" }
                 a.button href={ "/schedules/" (full.id) } { "Cancel" }

@@ -7,7 +7,7 @@ use holdfast_types::{ErrorCode, Fault, Role};
 use maud::{Html, html};
 
 use crate::backup_access::without_secrets;
-use crate::components::restore_tests;
+use crate::components::{restore_tests, shortfalls};
 use crate::context::Context;
 use crate::layout::NavigationEntry;
 use crate::reply::{self, Reply};
@@ -95,6 +95,7 @@ fn request(cx: &Context, source: &str) -> v1::CreateScheduleRequest {
         .to_owned(),
         ignore_existing_backups: cx.flag("existing"),
         keep: text("keep"),
+        accept: shortfalls::read_accepted(cx),
         restore_test,
         restore_test_into,
         options: cx.flag(RECOVERY_POINT).then(|| v1::JobOptions {
@@ -141,6 +142,7 @@ fn statement(request: &v1::CreateScheduleRequest, encryption: &str) -> String {
     let setting =
         |name, text: &str| flag(!text.is_empty(), &format!("{name} = {}", quote_text(text)));
     let databases = request.target.iter().flat_map(|target| &target.databases);
+    let accepted: Vec<String> = request.accept.iter().map(|name| quote_text(name)).collect();
     let backup_options = [
         flag(request.revision_history, "revision_history"),
         flag(
@@ -148,6 +150,10 @@ fn statement(request: &v1::CreateScheduleRequest, encryption: &str) -> String {
             "encryption_passphrase = :'passphrase'",
         ),
         flag(encryption == "kms", "kms = :'kms'"),
+        flag(
+            !accepted.is_empty(),
+            &format!("accept = ({})", accepted.join(", ")),
+        ),
     ];
     let options = request.options.iter().flat_map(|options| &options.given);
     let recovery_point: String = options.flat_map(|option| option.values.clone()).collect();
@@ -219,7 +225,7 @@ async fn render(cx: &Context, error: Option<&Fault>) -> Reply {
             html! {
                 form.columns method="post" action="/schedules/new"
                     data-preview="/schedules/preview" {
-                    div.card.pad.stack { (cx.csrf()) (controls(cx, &sources, source, &stores)) }
+                    div.card.pad.stack { (cx.csrf()) (controls(cx, &sources, source, &stores, error)) }
                     div.stack id="preview" data-previewed { (preview) }
                 }
             }
@@ -250,7 +256,13 @@ async fn stores(cx: &Context) -> Result<Vec<String>, Fault> {
     Ok(stores)
 }
 
-fn controls(cx: &Context, sources: &[v1::Source], source: &v1::Source, stores: &[String]) -> Html {
+fn controls(
+    cx: &Context,
+    sources: &[v1::Source],
+    source: &v1::Source,
+    stores: &[String],
+    error: Option<&Fault>,
+) -> Html {
     let names = sources.iter().map(|source| source.name.as_str());
     let names = names
         .filter(|name| cx.may(Role::Operator, name))
@@ -325,6 +337,7 @@ fn controls(cx: &Context, sources: &[v1::Source], source: &v1::Source, stores: &
                 !value(cx, "first_now").is_empty(),
             ))
             (ui::checkbox("existing", "Accept a collection that has backups", cx.flag("existing")))
+            (shortfalls::render_boxes(cx, error))
         }
         div.actions {
             button.button.primary { "Create schedule" }

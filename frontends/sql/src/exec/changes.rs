@@ -83,7 +83,11 @@ impl Execution<'_> {
         texts.iter().map(|text| self.text(text)).collect()
     }
 
-    fn option_texts(&self, options: &Options, name: &str) -> Result<Vec<String>, SqlError> {
+    pub(super) fn option_texts(
+        &self,
+        options: &Options,
+        name: &str,
+    ) -> Result<Vec<String>, SqlError> {
         match options.get(name) {
             Some(OptionValue::Texts(texts)) => self.texts(texts),
             _ => Ok(Vec::new()),

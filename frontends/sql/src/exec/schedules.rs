@@ -68,7 +68,7 @@ impl Execution<'_> {
         let label = create.label.as_ref().map(|label| self.text(label));
         let label = label.transpose()?.unwrap_or_default();
         let (into, more_into) = self.stores(&create.collection)?;
-        let mut job_options = self.job_options(options)?;
+        let mut job_options = self.scheduled_options(options)?;
         requested.move_recovery_point(&mut job_options)?;
         Ok(v1::CreateScheduleRequest {
             label,
@@ -91,6 +91,7 @@ impl Execution<'_> {
             on_previous_running: requested.on_previous.unwrap_or_default(),
             ignore_existing_backups: requested.ignores_existing,
             take_up_backups: false,
+            accept: self.option_texts(options, "accept")?,
             encryption: self.encryption(options)?,
             keep: requested.keep.unwrap_or_default(),
             keep_fulls: requested.keep_fulls,
@@ -103,6 +104,13 @@ impl Execution<'_> {
             time_zone: requested.retention.time_zone().unwrap_or_default(),
             copy: requested.retention.copy()?,
         })
+    }
+
+    /// Returns the options for a schedule's backups. `accept` belongs to the request for the schedule.
+    fn scheduled_options(&self, options: &Options) -> Result<Option<v1::JobOptions>, SqlError> {
+        let mut given = self.job_options(options)?.unwrap_or_default().given;
+        given.retain(|option| option.name != "accept");
+        Ok((!given.is_empty()).then_some(v1::JobOptions { given }))
     }
 
     /// Converts a time in any supported form, or a delay such as `1h`, to the cluster's format.
@@ -153,7 +161,8 @@ impl Execution<'_> {
                         continue;
                     }
                     let (history, keys) = self.altered_options(options)?;
-                    if let Some(changes) = self.job_options(options)? {
+                    request.accept.extend(self.option_texts(options, "accept")?);
+                    if let Some(changes) = self.scheduled_options(options)? {
                         let all = request.options.get_or_insert_default();
                         all.given.extend(changes.given);
                     }
@@ -300,7 +309,7 @@ impl Execution<'_> {
                 "SET WITH detached = FALSE: scheduled backups always run detached",
             ));
         }
-        let changeable = ["revision_history", "encryption_passphrase", "kms"];
+        let changeable = ["revision_history", "encryption_passphrase", "kms", "accept"];
         let shared: Vec<_> = JobOption::of(JobKind::Backup)
             .map(|option| option.name)
             .collect();

@@ -44,6 +44,10 @@ impl Execution<'_> {
         backup: &Backup,
     ) -> Result<v1::SubmitBackupRequest, SqlError> {
         let options = &backup.options;
+        self.refuse_options(
+            options,
+            &[("accept", "only a schedule of backups accepts a shortfall")],
+        )?;
         check_single_encryption(options)?;
         // Two options request what always happens. A locality's data goes only to its own store
         // (`strict storage locality`), and the metrics cover every schedule's backups

@@ -167,6 +167,7 @@ pub(crate) static BACKUP: LazyLock<OptionTable> = LazyLock::new(|| OptionTable {
             option("strict storage locality", Flag),
             option("updates_cluster_monitoring_metrics", Bool),
             option("start_chain", Bool),
+            option("accept", Texts),
         ],
     ),
     aliases: &[("coordinator_locality", "execution locality")],
