@@ -233,21 +233,25 @@ impl OwnCluster {
         self.stop_process(context).await
     }
 
-    /// Installs the cluster's service, unless the service exists. A running background process is
-    /// stopped.
-    pub(crate) async fn install_service(&self, context: &Context) -> Result<(), Fault> {
+    /// Returns whether `protect` is to install a service. By default it does where systemd runs, unless the
+    /// process is running already, perhaps under another supervisor.
+    pub(crate) async fn needs_service(&self, context: &Context, arguments: &ProtectArgs) -> bool {
         if Service::find(&self.directory).is_some() {
-            return Ok(());
+            return false;
         }
+        // Without a server, the command must bring a stopped cluster back, whatever systemd says.
+        let is_default =
+            !arguments.no_service && !arguments.words.is_empty() && Service::is_possible();
+        arguments.service || is_default && !context.is_listening(&self.listen).await
+    }
+
+    /// Installs the cluster's service, after [`Service::prepare`]. A running background process is stopped.
+    pub(crate) async fn install_service(&self, context: &Context) -> Result<(), Fault> {
         let service = Service::install(&self.directory)?;
-        context
-            .output
-            .note(format!("installed the service {}", service.name()));
-        if let Err(reason) = Service::start_at_boot() {
-            context.output.warning(&format!(
-                "the service starts only when you log in ({reason}): have root run `loginctl enable-linger` for this user"
-            ));
-        }
+        context.output.note(format!(
+            "installed the service {}, which starts at boot",
+            service.name()
+        ));
         self.stop_process(context).await
     }
 
@@ -289,14 +293,19 @@ impl OwnCluster {
         })
     }
 
-    pub(crate) fn describe_plan(&self) -> String {
+    pub(crate) fn describe_plan(&self, is_service: bool) -> String {
+        let kind = if is_service {
+            ", as a service of systemd"
+        } else {
+            ""
+        };
         format!(
-            "a new one of a single process, in {}, with its console at http://{}/",
+            "a new one of a single process{kind}, in {}, with its console at http://{}/",
             self.directory, self.console
         )
     }
 
-    /// Says how to reach the cluster, and how to make it a service.
+    /// Says how to reach the cluster, and how to have it start at boot if it does not.
     pub(crate) fn describe_use(&self) -> String {
         let mut text = format!(
             "\nThe console is at http://{}/. Log in as {ADMIN}, with the password in {}.",
@@ -311,9 +320,17 @@ impl OwnCluster {
             );
         }
         if Service::find(&self.directory).is_none() {
+            let (remedy, options) = if Service::is_possible() {
+                ("Make it a service", &["--service"][..])
+            } else {
+                (
+                    "systemd does not run here, so have cron's @reboot or your supervisor run",
+                    &[][..],
+                )
+            };
             text += &format!(
-                "\n\nThe process does not survive a restart of this machine, unless it is a service:\n  {}",
-                self.write_command(&["--service"]),
+                "\n\nThe process does not survive a restart of this machine. {remedy}:\n  {}",
+                self.write_command(options),
             );
         }
         text

@@ -107,6 +107,7 @@ pub fn type_line(directory: &Path, line: &str) -> Output {
         .current_dir(directory)
         .env("HOLDFAST_BIN", holdfast_binary())
         .env("HOLDFAST_COORDINATOR", "")
+        .env("HOLDFAST_NO_SERVICE", "1")
         .env("HOME", directory)
         .env("PATH", search_path())
         .env("XDG_STATE_HOME", directory.join("state"))

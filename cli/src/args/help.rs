@@ -101,14 +101,13 @@ holdfast protect [OPTIONS] postgres://ROLE@HOST/DATABASE INTO COLLECTION
        holdfast protect [--service] [--data-dir <DIR>]";
 
 pub(super) const PROTECT: &str = "\
-This uses your cluster, or else starts one of a single process. Running it again changes only \
+This uses your cluster, or else starts one of a single process, as a service where systemd runs. Running it again changes only \
 what its options name. Without a server, it only starts that process again.
 
 Examples:
   holdfast protect postgres://backup@db1/shop INTO /backups/shop
   holdfast protect postgres://backup@db1/shop INTO 's3://bucket/shop?AUTH=implicit'
-  holdfast protect postgres://postgres@localhost INTO /backups/all --dry-run
-  holdfast protect --service";
+  holdfast protect postgres://postgres@localhost INTO /backups/all --dry-run";
 
 pub(super) const APPLY: &str = "\
 Each server gets what `protect` would give it, unless the file says otherwise:

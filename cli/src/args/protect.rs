@@ -1,5 +1,6 @@
 //! Arguments of `protect`, `apply` and `unprotect`.
 
+use clap::builder::FalseyValueParser;
 use clap::{Args, ValueHint};
 
 use super::help::{ALARMS, ENCRYPTION, NEW_CLUSTER};
@@ -72,9 +73,12 @@ pub struct ProtectArgs {
     /// The URL of a chat or webhook that hears of problems
     #[arg(long, value_name = "URL", env = "HOLDFAST_NOTIFY_URL", hide_env_values = true, help_heading = ALARMS)]
     pub notify: Option<RawAddress>,
-    /// Install it as a service of systemd, which starts at boot
+    /// Turn a background process into a service of systemd. A new cluster is one where systemd runs
     #[arg(long, help_heading = NEW_CLUSTER)]
     pub service: bool,
+    /// Start a background process, which a restart of the machine ends, even where systemd runs
+    #[arg(long, env = "HOLDFAST_NO_SERVICE", value_parser = FalseyValueParser::new(), help_heading = NEW_CLUSTER)]
+    pub no_service: bool,
     /// The directory of pg_dump and pg_restore. Default: they are searched for
     #[arg(long, value_name = "DIR", env = "HOLDFAST_PG_TOOLS", help_heading = NEW_CLUSTER, value_hint = ValueHint::DirPath)]
     pub pg_tools: Option<String>,

@@ -39,11 +39,21 @@ pub(super) async fn run(context: &Context, arguments: ProtectArgs) -> Result<Exi
     let mut plan = Box::pin(ProtectPlan::read(context, &arguments, own.as_ref())).await?;
     Box::pin(replica::check(context, &plan)).await?;
     let new = own.as_ref().filter(|own| !own.exists());
+    let is_service = match &own {
+        Some(own) => own.needs_service(context, &arguments).await,
+        None => false,
+    };
     if let Some(new) = new {
         new.check_place(context).await?;
-        if !Box::pin(agree_without_cluster(context, &mut plan, new)).await? {
+        let cluster = new.describe_plan(is_service);
+        if !Box::pin(agree_without_cluster(context, &mut plan, cluster)).await? {
             return Ok(Exit::Ok);
         }
+    }
+    if is_service && !arguments.dry_run {
+        Service::prepare().await?;
+    }
+    if let Some(new) = new {
         let pg_tools = arguments.pg_tools.as_deref();
         let servers: Vec<_> = [&plan.server]
             .into_iter()
@@ -52,7 +62,7 @@ pub(super) async fn run(context: &Context, arguments: ProtectArgs) -> Result<Exi
         new.create(context, &servers, &plan.into, pg_tools).await?;
     }
     let context = match &own {
-        Some(own) => Box::pin(start_own(context, &plan, own, new.is_some())).await?,
+        Some(own) => Box::pin(start_own(context, &plan, own, is_service)).await?,
         None => context.clone(),
     };
     let api = context.client()?;
@@ -119,7 +129,8 @@ async fn restart(context: &Context, arguments: &ProtectArgs) -> Result<Exit, Fau
                 .hint("to change a protection, repeat its server and collection"),
         );
     }
-    if arguments.service {
+    if own.needs_service(context, arguments).await {
+        Service::prepare().await?;
         own.install_service(context).await?;
     }
     own.start(context).await?;
@@ -138,39 +149,30 @@ async fn restart(context: &Context, arguments: &ProtectArgs) -> Result<Exit, Fau
 async fn agree_without_cluster(
     context: &Context,
     plan: &mut ProtectPlan<'_>,
-    own: &OwnCluster,
+    cluster: String,
 ) -> Result<bool, Fault> {
     let pg_tools = plan.arguments.pg_tools.clone();
     let checker =
         OneShot::start_with(context, ONLY_MEMBER.parse()?, plan.server.clone(), pg_tools).await?;
     let api = checker.cluster().api();
-    let agreed = plan
-        .agree(context, api, LOCAL_SOURCE, own.describe_plan())
-        .await;
+    let agreed = plan.agree(context, api, LOCAL_SOURCE, cluster).await;
     checker.abandon(context).await;
     agreed
 }
 
-/// Starts the cluster's process with the environment variables that the plan needs. Installs the
-/// process as a service if the user asks for a service.
+/// Starts the cluster's process with the environment variables that the plan needs.
 async fn start_own(
     context: &Context,
     plan: &ProtectPlan<'_>,
     own: &OwnCluster,
-    is_new: bool,
+    is_service: bool,
 ) -> Result<Context, Fault> {
     if !plan.arguments.dry_run {
         let mut uris = plan.key.list_kms_keys();
         uris.push(&plan.into);
         own.add_variables(context, Variables::needed_for(&uris))
             .await?;
-        let question = "Install it as a service, which starts at boot?";
-        let may_ask = is_new && !plan.arguments.yes && Service::is_possible();
-        let mut wants_service = plan.arguments.service;
-        if !wants_service && may_ask {
-            wants_service = context.confirm(question.to_owned()).await;
-        }
-        if wants_service {
+        if is_service {
             own.install_service(context).await?;
         }
     }

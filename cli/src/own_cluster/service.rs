@@ -4,6 +4,7 @@ use holdfast_types::{Digest, Fault};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use super::files::{
     CONFIG, ENVIRONMENT, SERVICE, default_directory, list_allowed_directories, path_in,
@@ -12,6 +13,14 @@ use crate::programs::find_holdfast;
 
 /// The digits that tell the services of several directories apart.
 const NAME_DIGITS: usize = 8;
+
+/// How often a user's manager is tried, and the pause between two attempts.
+const MANAGER_ATTEMPTS: u32 = 20;
+const MANAGER_PAUSE: Duration = Duration::from_millis(250);
+
+/// The way out if no service can be installed.
+const WITHOUT_SERVICE: &str =
+    "use --no-service, and have the machine run `holdfast protect` at boot";
 
 /// A unit in systemd's own directory. One that is only linked there cannot be read at boot if it
 /// lies on another file system.
@@ -23,7 +32,34 @@ pub(crate) struct Service {
 impl Service {
     /// Returns whether systemd manages this machine.
     pub(crate) fn is_possible() -> bool {
-        Path::new("/run/systemd/system").exists() && find_unit_directory().is_some()
+        Path::new("/run/systemd/system").exists()
+    }
+
+    /// Makes sure that a service of this user can be installed, and starts at boot. A user's services
+    /// otherwise run only while that user is logged in.
+    pub(crate) async fn prepare() -> Result<(), Fault> {
+        find_unit_directory().ok_or_else(no_home)?;
+        if is_root() {
+            return run_systemctl(&["daemon-reload"]).map_err(install_error);
+        }
+        let user = rustix::process::geteuid().as_raw().to_string();
+        if let Err(reason) = run(Command::new("loginctl").arg("enable-linger")) {
+            let asking = ["show-user", &user, "--property=Linger", "--value"];
+            if !run(Command::new("loginctl").args(asking)).is_ok_and(|answer| answer == "yes") {
+                let message = format!("this user's services cannot start at boot: {reason}");
+                return Err(Fault::precondition(message).hint(format!(
+                    "run `sudo loginctl enable-linger {user}`, and this command again; or {WITHOUT_SERVICE}"
+                )));
+            }
+        }
+        // Lingering starts the user's manager, which takes a moment.
+        for _ in 1..MANAGER_ATTEMPTS {
+            if run_systemctl(&["daemon-reload"]).is_ok() {
+                return Ok(());
+            }
+            tokio::time::sleep(MANAGER_PAUSE).await;
+        }
+        run_systemctl(&["daemon-reload"]).map_err(install_error)
     }
 
     /// Returns the service of the cluster in `directory`, if the service is installed.
@@ -42,32 +78,18 @@ impl Service {
         Some(Self { file, name })
     }
 
-    /// Installs and enables a cluster's service, without starting it.
+    /// Installs and enables a cluster's service, without starting it. [`Self::prepare`] comes first.
     pub(super) fn install(directory: &str) -> Result<Self, Fault> {
-        let failed = |reason: String| {
-            Fault::precondition(format!("cannot install the service: {reason}"))
-                .hint("leave --service out, and have your own supervisor run `holdfast protect`")
-        };
-        let service = Self::named(name_service(directory))
-            .ok_or_else(|| failed("this user has no home".to_owned()))?;
-        run_systemctl(&["daemon-reload"]).map_err(failed)?;
+        let service = Self::named(name_service(directory)).ok_or_else(no_home)?;
         let unit = write_unit(directory)?;
         let made = service.file.parent().map_or(Ok(()), fs::create_dir_all);
         made.and_then(|()| fs::write(&service.file, unit))
-            .map_err(|error| failed(format!("{}: {error}", service.file.display())))?;
+            .map_err(|error| install_error(format!("{}: {error}", service.file.display())))?;
         if let Err(reason) = run_systemctl(&["enable", &service.name]) {
             let _ = fs::remove_file(&service.file);
-            return Err(failed(reason));
+            return Err(install_error(reason));
         }
         Ok(service)
-    }
-
-    /// Has a user's services start at boot, and not at the first login.
-    pub(super) fn start_at_boot() -> Result<(), String> {
-        if is_root() {
-            return Ok(());
-        }
-        run(Command::new("loginctl").arg("enable-linger"))
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -169,17 +191,30 @@ fn find_unit_directory() -> Option<PathBuf> {
 }
 
 fn run_systemctl(words: &[&str]) -> Result<(), String> {
-    let scope = (!is_root()).then_some("--user");
-    run(Command::new("systemctl").args(scope).args(words))
+    let mut command = Command::new("systemctl");
+    if !is_root() {
+        // After `su` or `sudo`, the variable is missing or names another user's manager.
+        let runtime = format!("/run/user/{}", rustix::process::geteuid().as_raw());
+        command.arg("--user").env("XDG_RUNTIME_DIR", runtime);
+    }
+    run(command.args(words)).map(drop)
 }
 
-/// Runs a program. Returns the reason if it fails.
-fn run(command: &mut Command) -> Result<(), String> {
+fn install_error(reason: String) -> Fault {
+    Fault::precondition(format!("cannot install the service: {reason}")).hint(WITHOUT_SERVICE)
+}
+
+fn no_home() -> Fault {
+    install_error("this user has no home".to_owned())
+}
+
+/// Runs a program. Returns its output, or the reason why it has failed.
+fn run(command: &mut Command) -> Result<String, String> {
     let program = command.get_program().to_string_lossy().into_owned();
     let output = command.stdin(Stdio::null()).output();
     let output = output.map_err(|error| format!("{program}: {error}"))?;
     if output.status.success() {
-        return Ok(());
+        return Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned());
     }
     let reason = String::from_utf8_lossy(&output.stderr);
     Err(format!(

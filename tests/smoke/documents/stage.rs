@@ -107,6 +107,7 @@ impl Stage {
             .env("STAGES", workspace_path("tests/smoke/documents/stages"))
             .env("HOLDFAST_BIN", holdfast_binary())
             .env("HOLDFAST_COORDINATOR", "")
+            .env("HOLDFAST_NO_SERVICE", "1")
             .env("PATH", search_path())
             .env("PSQL", local_binaries().join("psql"))
             .env("PGPORT", self.db1.port().to_string())

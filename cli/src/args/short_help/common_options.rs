@@ -80,7 +80,7 @@ pub(super) const COMMON_OPTIONS: &[(&str, &[CommonOption])] = &[
                 "is called as long as everything is protected",
             ),
             ("--standby ADDRESS", "also keep a standby on this server"),
-            ("--service", "start at boot, as a service of systemd"),
+            ("--no-service", "install no service of systemd"),
             DRY_RUN,
             YES,
         ],
