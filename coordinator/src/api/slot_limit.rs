@@ -38,6 +38,7 @@ impl Coordinator {
             schedule: Some(v1::ScheduleScope {
                 databases: wire_target(&template.target).databases,
                 followed: template.job_options.recovery_point.is_some(),
+                publication: template.job_options.publication,
             }),
             ..v1::CheckSourceRequest::default()
         };
