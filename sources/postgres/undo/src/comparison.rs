@@ -445,6 +445,8 @@ impl UndoComparison<'_> {
                 .expected()
                 .is_some_and(|counts| counts.truncations > 0);
             Box::pin(self.check_later_rewrites(last, truncated, &mut table)).await?;
+            let replacement = self.find_replacement(last, &table.live).await?;
+            table.conversions.extend(replacement);
         }
         let moved = self.describe_moved_columns(&table);
         if !moved.is_empty() && Box::pin(may_concern_dropped(changes, &table)).await? {

@@ -63,6 +63,7 @@ mod planned_undos;
 mod planner;
 mod preparation;
 mod repairs;
+mod replaced_tables;
 mod report;
 mod returned_columns;
 mod reversal;

@@ -28,12 +28,32 @@ fn create_table(name: &str) -> String {
 #[tokio::test]
 async fn an_undo_near_a_change_of_a_table_is_exact_or_writes_nothing() {
     let names = MIGRATIONS.map(|(name, _)| name).into_iter();
-    let names = names.chain(["renumbered", "doubled", "widened"]);
+    let names = names.chain(["renumbered", "doubled", "widened", "rebuilt", "retired"]);
     let deploy = Deploy::begin(&names.map(create_table).collect::<String>()).await;
     keys_that_changed_just_after_a_migration_are_not_taken_for_unchanged(&deploy);
     rows_that_changed_places_without_a_key_are_conflicts(&deploy);
     an_index_with_duplicates_is_no_key(&deploy);
     an_insertion_just_after_a_column_has_rewritten_its_table_is_undone(&deploy);
+    a_table_that_another_has_replaced_stops_the_undo(&deploy);
+}
+
+fn a_table_that_another_has_replaced_stops_the_undo(deploy: &Deploy) {
+    for (name, removal) in [
+        ("rebuilt", "DROP TABLE rebuilt"),
+        ("retired", "ALTER TABLE retired RENAME TO retired_old"),
+    ] {
+        deploy.add_point();
+        let accident = deploy.commit(&format!("DELETE FROM {name} WHERE id = 1"));
+        deploy.add_point();
+        deploy.commit(&format!(
+            "CREATE TABLE new (LIKE {name} INCLUDING ALL); INSERT INTO new SELECT id, code, amount * 100 FROM {name};
+            {removal}; ALTER TABLE new RENAME TO {name}"
+        ));
+        deploy.add_point();
+        let refused = deploy.undo(&accident, "--yes");
+        assert_ends(&refused, 4, &format!("--accept unconverted:public.{name}"));
+        assert_eq!(deploy.read_rows(name), "(2,2,2000) (3,3,3000) (4,4,4000)");
+    }
 }
 
 fn keys_that_changed_just_after_a_migration_are_not_taken_for_unchanged(deploy: &Deploy) {
