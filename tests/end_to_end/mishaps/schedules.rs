@@ -123,6 +123,32 @@ async fn a_manual_backup_into_another_collection_has_the_keys_of_its_source() {
 }
 
 #[tokio::test]
+async fn a_manual_backup_hides_no_protected_state_from_a_restore() {
+    let shop =
+        ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1)");
+    shop.types("echo a long passphrase > key").assert_ok();
+    let cluster = start_fleet(&shop).await;
+    let run = |line: &str| run(&cluster, &shop, line);
+    run(
+        "schedule add fleet INTO ~/c --database shop --recurring @monthly --full-backup @yearly \
+         --recovery-point 2s --passphrase-file ~/key",
+    )
+    .assert_ok();
+    assert_ends(&run("backup fleet INTO ~/c"), 0, "objects");
+    shop.sql("INSERT INTO orders VALUES (2)");
+    shop.wait_for_log().await;
+    let restore = format!(
+        "holdfast restore ./c --to {} --passphrase-file key",
+        shop.server.dsn("copy")
+    );
+    shop.types(&restore).assert_ok();
+    assert_eq!(shop.server.psql("copy", "SELECT count(*) FROM orders"), "2");
+
+    let in_clear = shop.types("holdfast backup $SERVER/shop INTO ./c");
+    assert_ends(&in_clear, 4, "is encrypted, and this backup has no key");
+}
+
+#[tokio::test]
 async fn a_schedule_that_keeps_slots_needs_a_limit_on_their_wal() {
     let shop = ShopServer::with(
         Options::default().set("max_slot_wal_keep_size", "-1"),

@@ -3,14 +3,16 @@
 //! In any collection, it gets their keys unless it has its own.
 //!
 //! In a schedule's collection, a new full would replace its chain. So the backup joins the schedule if it asks for
-//! the same thing. Otherwise it stands aside if its source allows that, and is refused if not.
+//! the same thing, or names no objects. Otherwise it stands aside if its source allows that, and is
+//! refused if not.
 
 use holdfast_ledger::{Ledger, ScheduleRecord};
-use holdfast_types::{BackupMode, Fault, SourceKind};
+use holdfast_types::{BackupMode, ErrorCode, Fault, SourceKind, Target};
 
 use super::BackupRequest;
 use crate::core::Core;
 use crate::encryption::read_ring;
+use crate::location::Collection;
 use crate::schedule::{check_mounted, former_rings, list_source_rings, open_keys};
 
 /// Adapts a manual backup to its collection's schedule. Returns a note if it changed the request.
@@ -24,7 +26,11 @@ pub(super) async fn fit_to_schedule(
     kind: SourceKind,
 ) -> Result<Option<String>, Fault> {
     let Some(schedule) = core.replica.read(|ledger| find_schedule(ledger, parsed)) else {
-        return take_source_keys(core, parsed);
+        let note = take_source_keys(core, parsed)?;
+        if parsed.keys.is_empty() && parsed.mode == BackupMode::Full {
+            Box::pin(refuse_beside_encrypted_log(core, &parsed.collection)).await?;
+        }
+        return Ok(note);
     };
     let id = schedule.id;
     let template = &schedule.template;
@@ -35,6 +41,11 @@ pub(super) async fn fit_to_schedule(
         parsed.keys = read_ring(open_keys(core, template.keys.as_ref())?)?;
         parsed.former = former_rings(core, &schedule)?;
         taken.push("keys");
+    }
+    // The rest of the server is not this collection's business, and would hide the schedule's chain from a restore.
+    if kind.is_logged() && parsed.target == Target::Source && template.target != Target::Source {
+        parsed.target = template.target.clone();
+        taken.push("objects");
     }
     let own = &mut parsed.job_options;
     let usual = &template.job_options;
@@ -80,6 +91,31 @@ pub(super) async fn fit_to_schedule(
     });
     let notes: Vec<String> = joins.into_iter().chain(note).collect();
     Ok((!notes.is_empty()).then(|| notes.join("; ")))
+}
+
+/// Refuses a backup without keys in a collection that somebody else keeps encrypted and follows, as a command without
+/// a cluster meets that of `protect`. A restore without a key would take it for the newest state.
+async fn refuse_beside_encrypted_log(core: &Core, collection: &Collection) -> Result<(), Fault> {
+    let store = match core.open_existing(collection).await {
+        Err(fault) if fault.code == ErrorCode::NotFound => return Ok(()),
+        opened => opened?,
+    };
+    let what = format!("listing the followers of {collection}");
+    let marks = core.bounded(&what, store.list_follower_marks()).await?;
+    let Some(newest) = marks.iter().max_by_key(|mark| mark.until) else {
+        return Ok(());
+    };
+    if core
+        .bounded(&what, store.key_info(&newest.full))
+        .await?
+        .is_none()
+    {
+        return Ok(());
+    }
+    let message = format!("{collection} is encrypted, and this backup has no key");
+    Err(Fault::precondition(message).hint(
+        "name the protected source instead of its server, give the collection's key, or use another collection",
+    ))
 }
 
 /// Gives a backup without keys those of its source's schedules. Returns a note if there are any.
