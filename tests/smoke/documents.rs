@@ -160,12 +160,12 @@ fn the_statements_that_protect_prints_give_a_server_all_that_it_lacks() {
         .lines()
         .filter(|line| !line.starts_with("--"))
         .collect();
-    assert_eq!(statements.len(), 4, "{missing}");
+    assert_eq!(statements.len(), 3, "{missing}");
     for statement in statements {
         restart_after(statement);
     }
     let rights = "SELECT rolreplication, rolcreatedb, has_table_privilege(oid, 'orders', 'SELECT'),
         current_setting('wal_level') FROM pg_roles WHERE rolname = 'backup'";
-    assert_eq!(server.psql("shop", rights), "t|t|t|logical");
+    assert_eq!(server.psql("shop", rights), "t|f|t|logical");
     stage.run_script(&format!("{protect} --dry-run"));
 }

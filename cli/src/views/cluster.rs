@@ -261,6 +261,7 @@ mod tests {
                 },
             ],
             version: "0.1.0".into(),
+            authentication_required: true,
             ..v1::ClusterStatusResponse::default()
         };
         let health = Health {
@@ -278,6 +279,7 @@ term:         0
 applied:      0
 jobs:         0 running, 0 paused
 version:      0.1.0
+access:       authentication is required
 
 COORDINATOR  ADDRESS  ROLE    STATE  LOG  VERSION
 1            a:1      leader  up     9    0.1.0

@@ -66,17 +66,12 @@ pub(super) async fn put(core: &Core, request: v1::PutUserRequest) -> Result<v1::
 /// Refuses a name that the audit log or a login would take for somebody else's.
 fn check_new_name(name: &UserName) -> Result<(), Fault> {
     let text = name.as_str();
-    let is_invisible = |character: char| {
-        // Debug output leaves every visible character as it is, also after a letter.
-        let escaped = format!("a{character}").escape_debug().to_string();
-        escaped.starts_with("a\\u")
-    };
     let reason = if RESERVED_NAMES.contains(&text.to_lowercase().as_str()) {
         "Holdfast uses that name itself"
     } else if text.contains(':') {
         "a colon ends the name in a login, and marks tokens in the audit log"
-    } else if text.contains(is_invisible) {
-        "it has an invisible character"
+    } else if !stringprep::saslprep(text).is_ok_and(|prepared| prepared == text) {
+        "it has a character that is invisible, or stands for another"
     } else {
         return Ok(());
     };

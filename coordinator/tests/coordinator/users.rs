@@ -84,11 +84,11 @@ fn users_that_cannot_be_are_refused() {
             .await
             .expect("made");
         for (request, code) in [
-            (put("ann", "y", false), ErrorCode::AlreadyExists),
-            (put("bob", "y", true), ErrorCode::NotFound),
-            (put("", "y", false), ErrorCode::InvalidArgument),
+            (put("ann", "correct horse", false), ErrorCode::AlreadyExists),
+            (put("bob", "correct horse", true), ErrorCode::NotFound),
+            (put("", "correct horse", false), ErrorCode::InvalidArgument),
             (
-                put(&"battery staple".repeat(64), "y", false),
+                put(&"x".repeat(64), "correct horse", false),
                 ErrorCode::InvalidArgument,
             ),
             (put("bob", "", false), ErrorCode::InvalidArgument),

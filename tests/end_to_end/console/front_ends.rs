@@ -115,6 +115,12 @@ async fn every_front_end_restores_the_same_rows_or_refuses_for_the_same_reason()
             is_paused = scenario.is_follower_paused;
             let verb = if is_paused { "pause --wait" } else { "resume" };
             node.holdfast(&format!("job {verb} {follower}"));
+            // The tables of earlier restores start an incremental, which would store the next rows.
+            eventually("no backup runs", || async {
+                let backups = jobs(&node, "BACKUP").await;
+                backups.iter().all(v1::Job::has_ended).then_some(())
+            })
+            .await;
         }
         join(FRONT_ENDS.map(|front_end| play_scenario(&node, &server, scenario, front_end)));
     }

@@ -100,5 +100,10 @@ impl<'a> Machine<'a> {
         wait_until("there is a new chain", || {
             self.list_chains().pop() != before
         });
+        // The list has a chain before its job has made it the latest.
+        wait_until("its job has ended", || {
+            let running = self.types("holdfast job list --state running").stdout;
+            !running.contains("BACKUP")
+        });
     }
 }
