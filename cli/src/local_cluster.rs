@@ -8,7 +8,7 @@ mod state;
 mod unfinished;
 
 pub use state::StateDirectory;
-pub(crate) use state::state_home;
+pub(crate) use state::{own_state_home, state_home};
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_collection::StoreOptions;

@@ -15,7 +15,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use crate::args::DEFAULT_COORDINATOR;
-use crate::local_cluster::{KEY_FILE, state_home};
+use crate::local_cluster::{KEY_FILE, own_state_home};
 
 /// The directory of the services' configurations.
 const SERVICES: &str = "/etc/holdfast";
@@ -24,8 +24,7 @@ const ROUND_TRIP: Duration = Duration::from_secs(5);
 
 /// Returns `None` for a user without a home, because others can write in the temporary directory.
 fn find_directory() -> Option<PathBuf> {
-    let home = PathBuf::from(state_home());
-    (home != std::env::temp_dir()).then(|| home.join("holdfast/started"))
+    Some(Path::new(&own_state_home()?).join("holdfast/started"))
 }
 
 fn port_of(address: &str) -> Option<&str> {

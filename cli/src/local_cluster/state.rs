@@ -143,11 +143,15 @@ fn take(disk: &dyn Disk, directory: &str) -> Result<Arc<dyn BlockFile>, Fault> {
 
 /// Returns the user's state directory, according to the XDG base directory specification.
 pub(crate) fn state_home() -> String {
+    own_state_home().unwrap_or_else(|| std::env::temp_dir().to_string_lossy().into_owned())
+}
+
+/// Returns the directory of this user's state, unless the user has no home.
+pub(crate) fn own_state_home() -> Option<String> {
     let absolute = |name: &str| {
         let value = std::env::var(name).ok();
         value.filter(|value| value.starts_with('/'))
     };
     absolute("XDG_STATE_HOME")
         .or_else(|| absolute("HOME").map(|home| format!("{home}/.local/state")))
-        .unwrap_or_else(|| std::env::temp_dir().to_string_lossy().into_owned())
 }
