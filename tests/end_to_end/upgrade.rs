@@ -14,7 +14,6 @@ use holdfast_tests::{
     Cluster, Pgbench, Shape, ShopServer, Truth, content, eventually, holdfast_binary, record,
     server_with_bank, whole_database,
 };
-use holdfast_types::ErrorCode;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -172,48 +171,13 @@ impl UpgradedCluster {
         let plain = plain.expect("an address");
         let mut raft = RaftTransportClient::new(plain.clone());
         let vote = raft.vote(v1::RaftMessage::default()).await;
-        if !vote.is_err_and(|status| status.code() == tonic::Code::Unauthenticated) {
-            return false;
-        }
         let mut link = WorkerLinkClient::new(plain);
-        let answers = link.session(futures::stream::pending()).await;
-        let answer = answers.expect("a stream").into_inner().message().await;
-        let answer = format!("{answer:?}");
-        assert!(
-            answer.contains("Dismissed") && answer.contains("needs TLS"),
-            "{answer}"
-        );
-        true
+        let session = link.session(futures::stream::pending()).await;
+        let is_refusal = |status: tonic::Status| status.code() == tonic::Code::Unauthenticated;
+        vote.is_err_and(is_refusal) && session.is_err_and(is_refusal)
     }
 
-    /// Plaintext ends with the upgrade, and a restart does not bring it back for a moment.
-    async fn assert_only_tls(&mut self, released: Option<&Path>) {
-        for index in 0..SHAPE.coordinators {
-            eventually("plaintext is refused", || async {
-                self.refuses_plaintext(index).await.then_some(())
-            })
-            .await;
-        }
-        if let Some(released) = released {
-            let worker = &mut self.cluster.workers[0];
-            worker.replace_binary(released, PATIENCE);
-            assert_eq!(worker.wait(PATIENCE), 4, "{}", worker.log_tail());
-            assert!(worker.log().contains("upgrade this worker"));
-        }
-        // Alone, the coordinator has no leader to learn anything from.
-        for coordinator in &mut self.cluster.coordinators {
-            coordinator.kill();
-        }
-        self.cluster.coordinators[0].restart();
-        let address = &self.cluster.coordinator_addresses()[0];
-        eventually("the coordinator listens", || async {
-            Env::system().net.connect(address).await.ok()
-        })
-        .await;
-        assert!(self.refuses_plaintext(0).await);
-    }
-
-    /// Returns a request to change the schedule's execution locality, which 0.1.0 does not support.
+    /// Returns a request to change the schedule's execution locality.
     fn new_change(&self) -> v1::AlterScheduleRequest {
         v1::AlterScheduleRequest {
             schedule: self.schedule,
@@ -252,7 +216,6 @@ async fn jobs_go_on_while_every_process_is_replaced() {
     let released = std::env::var_os("HOLDFAST_RELEASED_BIN").map(PathBuf::from);
     let is_upgrade = released.is_some();
     let before = released.unwrap_or_else(|| today.clone());
-    let is_from_first_release = read_version(&before).contains("0.1.0");
     let lacks_upgrade_pause =
         (1..6).any(|minor| read_version(&before).contains(&format!("0.{minor}.0")));
     let rate = if is_upgrade {
@@ -274,22 +237,9 @@ async fn jobs_go_on_while_every_process_is_replaced() {
         if is_upgrade {
             system.write_and_back_up().await;
         }
-        if is_from_first_release && index == 1 {
-            let refused = system
-                .client_of(0)
-                .alter_schedule(system.new_change())
-                .await;
-            let fault = refused.expect_err("coordinator 3 does not know it");
-            assert_eq!(fault.code, ErrorCode::FailedPrecondition, "{fault}");
-            assert!(fault.message.contains("earlier release"), "{fault}");
-        }
-        if index == 1 && lacks_upgrade_pause && !is_from_first_release {
+        if index == 1 && lacks_upgrade_pause {
             system.assert_newest_command_is_refused().await;
         }
-    }
-    if is_upgrade {
-        let allows_plaintext = !system.refuses_plaintext(0).await;
-        assert_eq!(allows_plaintext, is_from_first_release);
     }
     // A build has the number of the last release until the next one is made.
     if read_version(&before) != read_version(&today) {
@@ -324,8 +274,7 @@ async fn jobs_go_on_while_every_process_is_replaced() {
         (system.cluster.command(&["health"]).code == 0).then_some(())
     })
     .await;
-    let without_tls = is_from_first_release.then_some(before.as_path());
-    system.assert_only_tls(without_tls).await;
+    assert!(system.refuses_plaintext(0).await);
 }
 
 #[tokio::test]
@@ -333,11 +282,8 @@ async fn jobs_go_on_while_every_process_is_replaced() {
 async fn a_followed_chain_continues() {
     let today = holdfast_binary();
     let before = std::env::var_os("HOLDFAST_RELEASED_BIN").map_or(today.clone(), PathBuf::from);
-    if ["0.1.0", "0.2.0"]
-        .iter()
-        .any(|release| read_version(&before).contains(release))
-    {
-        // These have no complete points.
+    if read_version(&before).contains("0.2.0") {
+        // It has no complete points.
         return;
     }
     let shop = ShopServer::new(

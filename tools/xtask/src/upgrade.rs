@@ -10,8 +10,7 @@ use crate::step::succeeds;
 use crate::{Result, end_to_end, tree};
 
 /// The releases, with their commits.
-const RELEASES: [(&str, &str); 6] = [
-    ("0.1.0", "312a2e43981dd02cef01fb171495a829dbbb2f80"),
+const RELEASES: [(&str, &str); 5] = [
     ("0.2.0", "bc069faef6c73fea5141ce6e6800397a1d3e8bc7"),
     ("0.3.0", "48679ba1c1bd504d560174c35dc8f2d2e590ffe7"),
     ("0.4.0", "bd908db1e6419d5b651cc30e1e6fbb7d3466da72"),
