@@ -147,6 +147,8 @@ async fn bad_input_is_named_and_changes_nothing() {
     cli.fails("source remove nowhere", 3, &["nowhere"]);
     cli.fails("setting set no_such_setting 1", 3, &["no_such_setting"]);
     cli.fails("setting set lease_ttl_ms 1", 2, &["lease_ttl_ms", "500"]);
+    cli.succeeds("setting set max_jobs 765");
+    assert!(cli.succeeds("setting list").stdout.contains("765"));
     cli.fails("init", 4, &["already"]);
 
     // For a time inside an incremental without history, the error names the nearest restorable
