@@ -57,6 +57,11 @@ fn only_the_database_that_replaces_the_original_gets_its_slot() {
         .assert_ok();
     // With a slot, this would need the publisher.
     shop.server.psql("copy", "DROP SUBSCRIPTION prices");
+    let script =
+        "holdfast export ./c --output shop.sql && grep 'CREATE SUBSCRIPTION' shop.sql || true";
+    let archive = "holdfast export ./c --output shop.dump >&2 && pg_restore -s -f - shop.dump | grep 'CREATE SUBSCRIPTION'";
+    assert!(!shop.types(script).stdout.contains("of_prices"));
+    assert!(shop.types(archive).stdout.contains("slot_name = NONE"));
     shop.types("holdfast restore ./c --to $SERVER/shop --replace")
         .assert_ok();
     assert_eq!(shop.sql(SLOT), "of_prices");

@@ -4,11 +4,12 @@ use futures::TryStreamExt;
 use holdfast_postgres_layer::catalog::{DatabaseCatalog, from_json};
 use holdfast_postgres_restore::select::sequence_values::sequence_values;
 use holdfast_postgres_restore::select::{SelectedDatabase, short_lived_partitions};
-use holdfast_postgres_restore::{lone_children, select_definitions};
+use holdfast_postgres_restore::{Finding, lone_children, select_definitions};
 use holdfast_postgres_schema::expressions::Expression;
 use holdfast_postgres_schema::globals::{DatabaseFacts, Globals};
 use holdfast_postgres_schema::large_objects::LargeObject;
 use holdfast_postgres_schema::{Archive, Clause, Entry, MaterializedView, PlanOptions, is_kept};
+use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::layout::{FIRST_USER_OID, Handling, Layout, Oid, WholeReason};
 use holdfast_postgres_server::value_shape::ValueShape;
 use holdfast_source::{Exporter, LayerReader, LoggedRestore};
@@ -130,13 +131,15 @@ impl Contents {
             .iter()
             .filter(|entry| !is_kept(entry, &PlanOptions::default()));
         archive.remove(&own.map(|entry| entry.id).collect());
+        let slots = remove_slots(&mut archive);
         let findings = database
             .findings
             .iter()
             .cloned()
             .chain(database.without.findings())
             .chain(missing_children)
-            .chain(differences);
+            .chain(differences)
+            .chain(slots);
         for finding in findings.chain(short_lived_partitions::findings(database)?) {
             finding.record(&finding.object, &restore.notes)?;
         }
@@ -199,6 +202,22 @@ impl Contents {
             archive,
         })
     }
+}
+
+/// Takes the replication slots from the subscriptions. Dropping one in a copy would drop the original's slot.
+fn remove_slots(archive: &mut Archive) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for entry in &mut archive.entries {
+        if let Some(slot) = entry.find_slot() {
+            let how = format!(
+                "it has no replication slot; once it takes the original's place: ALTER SUBSCRIPTION {} SET (slot_name = {slot});",
+                quote(&entry.name)
+            );
+            findings.push(Finding::changed(entry.display_name(), how));
+            entry.remove_slot();
+        }
+    }
+    findings
 }
 
 async fn list_large_objects(
