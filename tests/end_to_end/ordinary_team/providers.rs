@@ -135,6 +135,11 @@ fn the_application_comes_back_from_neon() {
 }
 
 #[test]
+fn the_application_comes_back_from_digitalocean() {
+    come_back(Provider::DigitalOcean, &[Provider::DigitalOcean]);
+}
+
+#[test]
 #[ignore = "long: 2 min"]
 fn the_application_comes_back_to_its_own_provider() {
     for provider in [
@@ -142,6 +147,7 @@ fn the_application_comes_back_to_its_own_provider() {
         Provider::CloudSql,
         Provider::Azure,
         Provider::Neon,
+        Provider::Aiven,
     ] {
         come_back(provider, &[provider]);
     }

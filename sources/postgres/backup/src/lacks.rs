@@ -6,7 +6,7 @@ use holdfast_types::check::{CheckFinding, CheckLevel, Lack, Need};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use crate::preflight::{FOR_ALL_TABLES, Finding, PreflightReport, Severity};
+use crate::preflight::{CRON_SCHEMA, FOR_ALL_TABLES, Finding, PreflightReport, Severity};
 
 /// The number of lacks that are listed for a member.
 const MAX_LACKS: usize = 100;
@@ -101,7 +101,12 @@ fn remove_repeated_remedies(lacks: Vec<Lack>) -> Vec<Lack> {
 }
 
 fn read(finding: &Finding, database: Option<&str>) -> Option<Lack> {
+    let is_of_cron = finding
+        .about
+        .split_once('.')
+        .is_some_and(|(schema, _)| schema == CRON_SCHEMA);
     let need = match finding.severity {
+        Severity::Blocks if is_of_cron => Need::CronJobs,
         Severity::Blocks => Need::Backup,
         Severity::NoLog => Need::Log,
         Severity::Note | Severity::Warning => return None,

@@ -63,6 +63,7 @@ use holdfast_postgres_restore::Restorer;
 use holdfast_postgres_schema::{self as schema, DumpExclusions, DumpTool};
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::other_database::connect_instead;
 use holdfast_postgres_server::session::{Purpose, Session, sql_state};
 use holdfast_postgres_server::throttle::MemberThrottle;
 use holdfast_types::{ErrorCode, Fault, HoldId, Opaque};
@@ -348,27 +349,15 @@ impl PostgresMember {
     }
 }
 
-/// The fallback databases from which to list the others.
-const FALLBACK_DATABASES: [&str; 2] = ["postgres", "template1"];
-
 /// Opens a session in the address's database. If that is gone or closed, falls back to one that almost
 /// every server has. Any database can list all the others.
 async fn any_database(member: &PostgresMember) -> Result<Session, Fault> {
-    let mut outcome = Session::connect(&member.env, &member.dsn, Purpose::Control).await;
-    for other in FALLBACK_DATABASES
-        .into_iter()
-        .filter(|name| *name != member.dsn.database)
-    {
-        match &outcome {
-            Err(fault) if fault.code == ErrorCode::NotFound => {}
-            Err(fault)
-                if sql_state(fault) == Some(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE.code()) => {}
-            _ => break,
+    let is_closed =
+        |fault: &Fault| sql_state(fault) == Some(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE.code());
+    match Session::connect(&member.env, &member.dsn, Purpose::Control).await {
+        Err(fault) if fault.code == ErrorCode::NotFound || is_closed(&fault) => {
+            connect_instead(&member.env, &member.dsn, fault).await
         }
-        // Keep the first error, which describes the problem with the address.
-        if let Ok(session) = member.control(other).await {
-            outcome = Ok(session);
-        }
+        connected => connected,
     }
-    outcome
 }

@@ -13,7 +13,7 @@ mod server;
 
 pub(crate) use grantee::Grantee;
 pub(crate) use plugin::find_refusal;
-pub(crate) use relation::FOR_ALL_TABLES;
+pub(crate) use relation::{CRON_SCHEMA, FOR_ALL_TABLES};
 pub use report::{DatabaseReport, Finding, Mode, PreflightReport, RelationReport, Severity};
 
 use futures::{StreamExt, TryStreamExt, stream, try_join};

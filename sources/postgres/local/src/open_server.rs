@@ -4,12 +4,13 @@ use holdfast_env::Env;
 use holdfast_postgres::restore::RestoreServer;
 use holdfast_postgres::schema::system_catalog::databases;
 use holdfast_postgres::server::dsn::Dsn;
+use holdfast_postgres::server::other_database::{connect_instead, connect_outside, is_shut_out};
 use holdfast_postgres::server::provider::Provider;
 use holdfast_postgres::server::session::{Purpose, Session, is_password_missing};
 use holdfast_types::{Digest, ErrorCode, Fault, Secret};
 use std::sync::Arc;
 
-use crate::server_address::{MAINTENANCE, ServerAddress};
+use crate::server_address::ServerAddress;
 
 /// The file with this machine's host name on Linux.
 const HOST_NAME: &str = "/proc/sys/kernel/hostname";
@@ -27,21 +28,29 @@ pub struct OpenServer {
 
 impl OpenServer {
     /// Opens a session, so that the user learns at once whether the server is usable. A job would
-    /// retry for a long time. If no database is named and none has the role's name, connects to the
-    /// maintenance database.
+    /// retry for a long time. If no database is named and none has the role's name, connects to
+    /// another.
     pub async fn open(
         env: &Env,
         server: &mut ServerAddress,
         prompt: Option<PasswordPrompt>,
     ) -> Result<Self, Fault> {
         let is_anywhere = server.database.is_none() && server.origin("dbname").is_none();
-        match Self::connect(env, server, prompt).await {
-            Err(fault) if is_anywhere && fault.code == ErrorCode::NotFound => {
-                *server = server.with_database(MAINTENANCE);
-                Self::connect(env, server, prompt).await.map_err(|_| fault)
+        let opened = Self::connect(env, server, prompt).await;
+        let dsn = server.dsn()?;
+        let other = match (opened, &server.avoided) {
+            (Ok(opened), Some((avoided, _))) if dsn.database != *avoided => return Ok(opened),
+            (Err(fault), Some(_)) if !is_shut_out(&fault) => return Err(fault),
+            (_, Some((avoided, if_alone))) => {
+                Box::pin(connect_outside(env, &dsn, &[avoided], *if_alone)).await?
             }
-            opened => opened,
-        }
+            (Err(fault), None) if is_anywhere && fault.code == ErrorCode::NotFound => {
+                Box::pin(connect_instead(env, &dsn, fault)).await?
+            }
+            (opened, None) => return opened,
+        };
+        *server = server.with_database(&other.info().database);
+        Self::connect(env, server, prompt).await
     }
 
     /// Connects to the server. Like `psql`, prompts for a missing password, and stores it with the

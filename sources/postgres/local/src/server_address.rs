@@ -17,6 +17,7 @@ pub use server_list::ServerList;
 use holdfast_postgres::server::dsn::connection_string::Settings;
 use holdfast_postgres::server::dsn::keywords::{KEYWORDS, UsedBy};
 use holdfast_postgres::server::dsn::{Dsn, Host, keywords};
+use holdfast_postgres::server::other_database::IfAlone;
 use holdfast_types::{ErrorCode, Fault, Secret, SourceKind};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -82,6 +83,8 @@ pub struct ServerAddress {
     pub job_key: String,
     /// The origins of the settings that were not typed, by keyword.
     origins: BTreeMap<String, SettingOrigin>,
+    /// Set if any database but this one will do.
+    pub(crate) avoided: Option<(String, IfAlone)>,
 }
 
 impl ServerAddress {
@@ -95,6 +98,7 @@ impl ServerAddress {
             warnings: Vec::new(),
             job_key: address.to_owned(),
             origins: BTreeMap::new(),
+            avoided: None,
         }
     }
 
@@ -112,7 +116,22 @@ impl ServerAddress {
         Self {
             address: connection_string::url(&settings),
             database: Some(database.to_owned()),
+            avoided: None,
             ..self.clone()
+        }
+    }
+
+    /// Returns the address of another database on the same server. Opening it finds one.
+    #[must_use]
+    pub fn outside_of(&self, database: &str, is_dry_run: bool) -> Self {
+        let if_alone = if is_dry_run {
+            IfAlone::Stay
+        } else {
+            IfAlone::CreateLobby
+        };
+        Self {
+            avoided: Some((database.to_owned(), if_alone)),
+            ..self.with_database(MAINTENANCE)
         }
     }
 
@@ -570,6 +589,7 @@ impl AddressParts {
             warnings,
             job_key,
             origins,
+            avoided: None,
         })
     }
 }

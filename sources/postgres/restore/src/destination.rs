@@ -26,6 +26,7 @@ pub mod work_database;
 use holdfast_env::Env;
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::identifier::literal;
+use holdfast_postgres_server::other_database::{IfAlone, connect_instead, connect_outside};
 use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_postgres_server::text_row::{query_rows, run};
 use holdfast_types::{ErrorCode, Fault};
@@ -90,13 +91,28 @@ impl RestoreServer {
         {
             // The address may name the very database that was dropped.
             Err(fault) if fault.code == ErrorCode::NotFound => {
-                let other = Box::pin(self.connect("postgres", Purpose::Control)).await;
-                other.map_err(|_| fault)?
+                let other = Box::pin(connect_instead(&self.env, &self.dsn, fault)).await?;
+                if self.keeps_role {
+                    run(&other, "cannot set up a session", KEEP_ROLE).await?;
+                }
+                other
             }
             other => other?,
         };
         run(&session, "cannot set up a session", SETTINGS).await?;
         Ok(session)
+    }
+
+    /// Returns the same server, with a maintenance database that is none of `avoided`.
+    ///
+    /// # Errors
+    /// No such database can be entered.
+    pub async fn outside_of(&self, avoided: &[&str], if_alone: IfAlone) -> Result<Self, Fault> {
+        let session = Box::pin(connect_outside(&self.env, &self.dsn, avoided, if_alone)).await?;
+        Ok(Self {
+            dsn: self.dsn.with_database(&session.info().database),
+            ..self.clone()
+        })
     }
 
     /// Returns `session`, or opens a [maintenance](Self::maintenance) session if there is none.

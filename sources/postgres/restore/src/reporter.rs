@@ -5,6 +5,7 @@ use holdfast_types::{Fault, Shortfall};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 
+use crate::finish::publish::without_secrets;
 use crate::{RestoreProgress, lock};
 
 /// Reports the progress and the notes of one database's restore.
@@ -65,8 +66,9 @@ impl RestoreProgress for RestoreReporter {
             return Ok(());
         }
         let database = self.database.escape_debug();
+        let remedy = remedy.map(without_secrets);
         self.notes
-            .problem(format!("database {database}: {what}"), remedy)
+            .problem(format!("database {database}: {what}"), remedy.as_deref())
     }
 
     fn shortfall(&self, shortfall: Shortfall) -> Result<(), Fault> {
@@ -90,7 +92,8 @@ impl RestoreProgress for RestoreReporter {
             return Ok(());
         }
         let database = self.database.escape_debug();
+        let remedy = remedy.map(without_secrets);
         self.notes
-            .difference(format!("database {database}: {what}"), remedy)
+            .difference(format!("database {database}: {what}"), remedy.as_deref())
     }
 }

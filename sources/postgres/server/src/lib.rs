@@ -11,6 +11,7 @@ pub mod identifier;
 pub mod layout;
 pub mod lock_capacity;
 pub mod moved;
+pub mod other_database;
 pub mod pgoutput;
 pub mod plugin;
 pub mod provider;

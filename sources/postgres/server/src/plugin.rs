@@ -100,6 +100,16 @@ impl Plugin {
             Self::Pgoutput if is_undefined_function(fault) => {
                 Some("a new chain leaves such a table out of its publication")
             }
+            // A bad value or an internal error comes again at each attempt. Only 22023 concerns our options.
+            _ if state.is_some_and(|state| {
+                state != "22023"
+                    && ["22", "38", "39", "54", "P0", "XX"]
+                        .iter()
+                        .any(|class| state.starts_with(class))
+            }) =>
+            {
+                Some("the server fails to decode that change")
+            }
             _ => None,
         }
     }

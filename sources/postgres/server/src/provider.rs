@@ -12,13 +12,14 @@ use crate::text_row::query_rows;
 pub use advice::Takes;
 pub use profile::{Names, Profile, is_provider_database};
 
-/// Selects the prefixes of the providers' own settings, and the superusers.
+/// Selects the prefixes of the providers' own settings, the superusers, and Aiven's databases.
 const SIGNS: &str =
     "SELECT DISTINCT pg_catalog.split_part(s.name, '.', 1) || '.' FROM pg_catalog.pg_settings s
     WHERE s.name ~ '^(rds|cloudsql|alloydb|azure|neon|supautils)[.]'
     UNION SELECT r.rolname::text FROM pg_catalog.pg_roles r
     WHERE (r.rolsuper OR r.rolname IN ('heroku_admin', 'pscale_admin'))
-      AND pg_catalog.current_setting('is_superuser') = 'off'";
+      AND pg_catalog.current_setting('is_superuser') = 'off'
+    UNION SELECT d.datname::text FROM pg_catalog.pg_database d WHERE d.datname IN ('_aiven', '_dodb')";
 
 /// The server's operator, as inferred from its settings and roles.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -36,11 +37,13 @@ pub enum Provider {
     PlanetScale,
     Heroku,
     Supabase,
+    /// Aiven, or DigitalOcean, whose servers are alike.
+    Aiven,
 }
 
 impl Provider {
     /// Heroku runs some of its servers on Aurora, so it comes before Amazon.
-    const KNOWN: [Self; 7] = [
+    const KNOWN: [Self; 8] = [
         Self::Heroku,
         Self::PlanetScale,
         Self::Neon,
@@ -48,6 +51,7 @@ impl Provider {
         Self::Amazon,
         Self::Google,
         Self::Azure,
+        Self::Aiven,
     ];
 
     /// Finds the provider of a live server. A superuser's server may have a provider's roles from a

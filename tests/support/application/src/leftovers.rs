@@ -21,7 +21,8 @@ UNION ALL SELECT 'an advisory lock' FROM pg_catalog.pg_locks WHERE locktype = 'a
 
 #[track_caller]
 pub(crate) fn assert_no_sessions(server: &Server) {
-    let list_sessions = || server.psql("postgres", SESSIONS);
+    let database = server.find_lasting_database();
+    let list_sessions = || server.psql(database, SESSIONS);
     // A backend needs a moment to notice that its client has left.
     let is_clean = wait_until(|| list_sessions().is_empty());
     assert!(is_clean, "Holdfast has left:\n{}", list_sessions());

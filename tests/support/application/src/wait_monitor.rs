@@ -41,9 +41,10 @@ impl WaitMonitor {
             .directory()
             .join(format!(".s.PGSQL.{}", server.port()));
         let superuser = server.superuser();
+        let database = server.find_lasting_database();
         let thread = BackgroundLoop::start(async move |is_stopped| {
             let socket = UnixStream::connect(path).await.expect("the server listens");
-            let client = log_in(socket, &superuser, "postgres").await;
+            let client = log_in(socket, &superuser, database).await;
             while !is_stopped.load(Ordering::Relaxed) {
                 let waits = match query_column(&client, WAITS).await {
                     Ok(waits) => waits,

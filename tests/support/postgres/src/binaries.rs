@@ -22,7 +22,7 @@ pub enum Version {
     V17,
     /// 18, from npm.
     V18,
-    /// 19, from npm. No registry has its `pg_dump`.
+    /// 19, from npm. Its `pg_dump` needs a newer system than Debian 12.
     V19,
 }
 

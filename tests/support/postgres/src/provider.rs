@@ -29,6 +29,10 @@ pub enum Provider {
     Neon,
     /// Supabase.
     Supabase,
+    /// Aiven for PostgreSQL.
+    Aiven,
+    /// DigitalOcean Managed Databases.
+    DigitalOcean,
 }
 
 impl Provider {
@@ -41,6 +45,8 @@ impl Provider {
             Self::Azure => "azure.sql",
             Self::Neon => "neon.sql",
             Self::Supabase => "supabase.sql",
+            Self::Aiven => "aiven.sql",
+            Self::DigitalOcean => "digitalocean.sql",
         })
     }
 

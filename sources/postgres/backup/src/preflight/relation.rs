@@ -10,6 +10,9 @@ use holdfast_postgres_server::plugin::Plugin;
 /// In a remedy, this precedes the statement that mends all tables at once.
 pub(crate) const FOR_ALL_TABLES: &str = "-- or, for all tables: ";
 
+/// The schema of pg_cron, whose tables show each role only its own jobs.
+pub(crate) const CRON_SCHEMA: &str = "cron";
+
 /// The size in bytes from which a full copy causes a warning. Copying holds the final snapshot for
 /// about a minute per few GiB.
 const LARGE_BYTES: u64 = 1 << 30;
@@ -118,7 +121,10 @@ pub(crate) fn missing(
 /// Builds the finding for a table whose rows are hidden by row-level security.
 pub(crate) fn hidden(schema: &str, name: &str, role: &str) -> Finding {
     let what = "row-level security hides rows from the role, so that a backup would miss them";
-    let remedy = format!("ALTER ROLE {} BYPASSRLS;", quote(role));
+    let mut remedy = format!("ALTER ROLE {} BYPASSRLS;", quote(role));
+    if schema == CRON_SCHEMA {
+        remedy += " -- or leave the jobs out, with --exclude-table-data 'cron.*'";
+    }
     Finding::new(Severity::Blocks, format!("{schema}.{name}"), what).with_remedy(remedy)
 }
 

@@ -2,10 +2,11 @@
 //! answers and matches `target_session_attrs`.
 
 use holdfast_env::Env;
+use holdfast_postgres::server::other_database::connect_instead;
 use holdfast_postgres::server::session::{Purpose, Session};
 use holdfast_types::{ErrorCode, Fault};
 
-use super::{MAINTENANCE, ServerAddress};
+use super::ServerAddress;
 
 /// The role that a server of a list must have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,13 +77,12 @@ impl ServerList {
         for mut server in self.servers {
             let dsn = server.dsn()?;
             let mut opened = Session::connect(env, &dsn, Purpose::Control).await;
-            let is_missing = |fault: &Fault| fault.code == ErrorCode::NotFound;
-            if opened.as_ref().is_err_and(is_missing) {
+            if let Err(fault) = &opened
+                && fault.code == ErrorCode::NotFound
+            {
                 // A restore may create the database. Any other database reveals whether the server
                 // is a standby.
-                let elsewhere = dsn.with_database(MAINTENANCE);
-                let session = Session::connect(env, &elsewhere, Purpose::Control).await;
-                opened = session.or(opened);
+                opened = Box::pin(connect_instead(env, &dsn, fault.clone())).await;
             }
             let session = match opened {
                 Ok(session) => session,

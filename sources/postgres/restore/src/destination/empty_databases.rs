@@ -80,7 +80,11 @@ impl RestoreServer {
             other => other?,
         };
         if !objects.is_empty() && database != TEMPLATE_DATABASE {
-            let common = self.names_of_objects(TEMPLATE_DATABASE).await?;
+            let common = match self.names_of_objects(TEMPLATE_DATABASE).await {
+                // Some providers let nobody into the template.
+                Err(fault) if !fault.is_retryable() => return Ok(false),
+                other => other?,
+            };
             objects.retain(|object| !common.contains(object));
             // A table from the template may have gained rows since.
             return Ok(objects.is_empty() && !self.holds_rows(database).await?);

@@ -7,6 +7,7 @@ use crate::for_standby::is_standby;
 use crate::plan::roles;
 use holdfast_postgres_schema::globals::GlobalStatement;
 use holdfast_postgres_server::identifier::{literal, quote};
+use holdfast_postgres_server::other_database::IfAlone;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::{query_rows, run, run_alone};
 use holdfast_types::{ErrorCode, Fault};
@@ -203,10 +204,17 @@ impl DatabaseRestore {
         if session.info().database != self.name {
             return Ok(session);
         }
-        self.work_db
+        self.connect_outside(&self.name).await
+    }
+
+    async fn connect_outside(&self, name: &str) -> Result<Session, Fault> {
+        let avoided = [name];
+        let outside = self
+            .work_db
             .target
-            .local_session(name_elsewhere(&self.name))
-            .await
+            .outside_of(&avoided, IfAlone::CreateLobby)
+            .await?;
+        outside.maintenance().await
     }
 
     /// Gives the database that has this name at present its owner, settings and privileges.
@@ -324,11 +332,7 @@ impl DatabaseRestore {
     async fn end_late_sessions(&self, name: &str) -> Infallible {
         tokio::time::sleep(LATE_SESSION_PAUSE).await;
         let ending = async {
-            let session = self
-                .work_db
-                .target
-                .local_session(name_elsewhere(name))
-                .await?;
+            let session = self.connect_outside(name).await?;
             end_sessions(&session, name).await
         };
         if let Err(fault) = ending.await {
@@ -391,15 +395,6 @@ impl crate::RestoreServer {
         }
         let drop = format!("DROP DATABASE IF EXISTS {} WITH (FORCE)", quote(name));
         run(session, context, &drop).await
-    }
-}
-
-/// Returns a database that every server has, and from which `database` can be renamed.
-fn name_elsewhere(database: &str) -> &'static str {
-    if database == "postgres" {
-        "template1"
-    } else {
-        "postgres"
     }
 }
 
@@ -473,15 +468,13 @@ pub async fn end_sessions(session: &Session, database: &str) -> Result<(), Fault
 /// Hides the value in a statement that sets a custom parameter, because applications store keys
 /// in those.
 pub(crate) fn without_secrets(sql: &str) -> String {
-    match sql
-        .split_once(" SET ")
-        .and_then(|(_, rest)| rest.split_once(" TO "))
-    {
-        Some((name, value)) if name.contains("\".\"") => {
-            let start = sql.strip_suffix(value).unwrap_or_default();
-            format!("{start}<its value, which may be secret>")
-        }
-        _ => sql.to_owned(),
+    let secret = sql.match_indices(" SET ").find_map(|(at, word)| {
+        let (name, value) = sql[at + word.len()..].split_once(" TO ")?;
+        (name.contains('.') && !name.contains(char::is_whitespace)).then_some(value)
+    });
+    match secret.and_then(|value| sql.strip_suffix(value)) {
+        Some(start) => format!("{start}<its value, which may be secret>"),
+        None => sql.to_owned(),
     }
 }
 
@@ -498,5 +491,11 @@ mod tests {
         );
         let common = "ALTER DATABASE \"d\" SET \"work_mem\" TO '8MB'";
         assert_eq!(without_secrets(common), common);
+        let function = "CREATE FUNCTION f()\n    SET \"work_mem\" TO '1MB'\n    SET \"app.key\" TO 's3cret'\n    AS $$ $$";
+        let shown = without_secrets(function);
+        assert!(
+            shown.contains("1MB") && !shown.contains("s3cret"),
+            "{shown}"
+        );
     }
 }

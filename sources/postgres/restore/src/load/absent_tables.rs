@@ -1,10 +1,10 @@
 //! Handles the tables that the server refuses to create, or whose extension it lacks. Their rows
 //! are skipped, and everything else is restored.
 
-use holdfast_postgres_server::identifier::qualified;
+use holdfast_postgres_server::identifier::{literal, qualified};
 use holdfast_postgres_server::layout::{Handling, Layout, Oid, WholeReason};
 use holdfast_postgres_server::session::Session;
-use holdfast_postgres_server::text_row::run;
+use holdfast_postgres_server::text_row::{query_rows, run};
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
 
@@ -52,13 +52,23 @@ pub async fn find_absent(
     for relation in &database.state.relations {
         let layout = &relation.layout;
         let may_be_absent = has_left_out || is_of_extension(relation);
-        if !may_be_absent
-            || new.name_stand_in(layout).is_some()
-            || is_present(&session, layout).await?
-        {
+        if !may_be_absent || new.name_stand_in(layout).is_some() {
             continue;
         }
-        report_absent(database, relation, reporter)?;
+        if !is_present(&session, layout).await? {
+            report_absent(database, relation, reporter)?;
+        } else if is_of_extension(relation) && is_closed(&session, layout).await? {
+            let remedy = "add them as the extension's owner; `holdfast query` shows them";
+            report_missing_rows(
+                database,
+                relation,
+                "the role may not insert them",
+                remedy,
+                reporter,
+            )?;
+        } else {
+            continue;
+        }
         mark_absent(new, &session, layout).await?;
     }
     absent(new.marks(), &session).await
@@ -70,22 +80,55 @@ pub fn report_absent(
     relation: &SelectedRelation,
     reporter: &RestoreReporter,
 ) -> Result<(), Fault> {
+    let cause = if is_of_extension(relation) {
+        "extension"
+    } else {
+        "table"
+    };
+    let remedy = format!("restore the database again once the {cause} can be created");
+    report_missing_rows(
+        database,
+        relation,
+        &format!("the {cause} is missing"),
+        &remedy,
+        reporter,
+    )
+}
+
+/// Whether the role cannot copy rows into an existing table, as with the jobs of pg_cron.
+async fn is_closed(session: &Session, layout: &Layout) -> Result<bool, Fault> {
+    let sql = format!(
+        "SELECT FROM pg_catalog.to_regclass({}) AS t
+         WHERE NOT pg_catalog.has_table_privilege(t, 'INSERT') OR pg_catalog.row_security_active(t)",
+        literal(&qualified(&layout.schema, &layout.name))
+    );
+    Ok(
+        !query_rows(session, "cannot check the rights on a table", &sql)
+            .await?
+            .is_empty(),
+    )
+}
+
+fn report_missing_rows(
+    database: &SelectedDatabase,
+    relation: &SelectedRelation,
+    cause: &str,
+    remedy: &str,
+    reporter: &RestoreReporter,
+) -> Result<(), Fault> {
     let layout = &relation.layout;
     let entry = database.newest()?.relation(layout.oid);
     let is_empty =
         entry.is_some_and(|entry| entry.rows == Some(0)) && !database.state.has_changes(relation);
-    let has_extension = is_of_extension(relation);
-    if has_extension && is_empty {
+    if is_of_extension(relation) && is_empty {
         return Ok(());
     }
-    let cause = if has_extension { "extension" } else { "table" };
     let name = layout.display_name();
     let what = format!(
-        "the rows of {} are missing, because the {cause} is missing",
+        "the rows of {} are missing, because {cause}",
         name.escape_debug()
     );
-    let remedy = format!("restore the database again once the {cause} can be created");
-    report_lost_rows(&name, &what, Some(&remedy), reporter)
+    report_lost_rows(&name, &what, Some(remedy), reporter)
 }
 
 fn report_lost_rows(

@@ -20,13 +20,18 @@ const TABLES: &str = "SELECT c.relname FROM pg_catalog.pg_class AS c
         AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend AS d
             WHERE d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.objid = c.oid AND d.deptype = 'e')";
 
+/// Selects one table that has or has had rows.
+const USED_TABLE: &str = "SELECT c.relname FROM pg_catalog.pg_class AS c
+    WHERE c.oid >= 16384 AND c.relkind = 'r' AND c.relpersistence <> 't' AND pg_catalog.pg_relation_size(c.oid) > 0
+    LIMIT 1";
+
 /// The prefixes of the tables that a framework gives to every application.
 const FRAMEWORK_PREFIXES: [&str; 5] = ["django_", "auth_", "active_storage_", "solid_", "AspNet"];
 
 /// Two applications share at most one table in so many, such as `users`.
 const TABLES_PER_SHARED_ONE: usize = 4;
 
-/// Returns a shortfall if the database with the restored one's name has next to none of the backup's tables.
+/// Returns a shortfall if the database with the restored one's name has rows, and next to none of the backup's tables.
 pub(super) async fn find_other_application(
     server: &RestoreServer,
     selected: &SelectedDatabase,
@@ -61,6 +66,16 @@ pub(super) async fn find_other_application(
         &present,
         &list_own_tables(tables.map(|entry| entry.name.as_str())),
     ) {
+        return Ok(None);
+    }
+    if query_rows(
+        &session,
+        "cannot measure the tables of the existing database",
+        USED_TABLE,
+    )
+    .await?
+    .is_empty()
+    {
         return Ok(None);
     }
     let foreign: Vec<&str> = present.into_iter().collect();

@@ -41,7 +41,7 @@ impl Provider {
             Self::Google => "102400",
             // This is its default. A free project has a disk of 2 GB.
             Self::Supabase => "512",
-            Self::Amazon | Self::PlanetScale => "16384",
+            Self::Amazon | Self::PlanetScale | Self::Aiven => "16384",
         };
         Some(self.set("max_slot_wal_keep_size", limit, Takes::Reload))
     }
@@ -77,6 +77,9 @@ impl Provider {
                 then(", then restart the server")
             ),
             Self::PlanetScale => format!("set {setting} to {value} under Clusters, Parameters"),
+            Self::Aiven => {
+                format!("set {setting} to {value} in the advanced configuration of the service")
+            }
             Self::Supabase => {
                 format!("supabase postgres-config update --experimental --config {setting}={value}")
             }
@@ -102,7 +105,7 @@ impl Provider {
             Self::Heroku => {
                 "not possible here: Heroku gives no role the right to replicate".to_owned()
             }
-            Self::Own | Self::Google | Self::Azure | Self::Supabase => {
+            Self::Own | Self::Google | Self::Azure | Self::Supabase | Self::Aiven => {
                 format!("ALTER ROLE {} REPLICATION;", quote(role))
             }
         }

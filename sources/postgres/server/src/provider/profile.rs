@@ -4,6 +4,7 @@
 //! restore's module `provider_share`, and also apply to a provider that is not listed here.
 
 use super::Provider;
+use crate::other_database::LOBBY;
 
 /// A list of names. A `*` at the end of a name stands for any ending.
 #[derive(Debug, Clone, Copy, Default)]
@@ -26,7 +27,7 @@ impl Names {
 pub struct Profile {
     /// The provider's name in messages.
     pub name: &'static str,
-    /// The provider's superusers, and the prefixes of its settings. Any of these names identifies
+    /// The provider's superusers or databases, and the prefixes of its settings. Any of these names identifies
     /// the provider.
     pub signs: &'static [&'static str],
     /// All roles of the provider.
@@ -216,8 +217,12 @@ const SUPABASE: Profile = Profile {
     ..OWN
 };
 
-/// The databases of Aiven and DigitalOcean, which need nothing else.
-const OTHER_DATABASES: Names = Names(&["_aiven", "_dodb"]);
+const AIVEN: Profile = Profile {
+    name: "Aiven or DigitalOcean",
+    signs: &["_aiven", "_dodb"],
+    databases: Names(&["_aiven", "_dodb"]),
+    ..OWN
+};
 
 impl Provider {
     /// Returns what is the provider's.
@@ -231,6 +236,7 @@ impl Provider {
             Self::PlanetScale => &PLANET_SCALE,
             Self::Heroku => &HEROKU,
             Self::Supabase => &SUPABASE,
+            Self::Aiven => &AIVEN,
         }
     }
 }
@@ -252,10 +258,10 @@ impl Profile {
     }
 }
 
-/// Returns whether any provider has a database of this name for itself.
+/// Returns whether any provider, or Holdfast, has a database of this name for itself.
 pub fn is_provider_database(name: &str) -> bool {
     let is_listed = |provider: &Provider| provider.profile().databases.has(name);
-    OTHER_DATABASES.has(name) || Provider::KNOWN.iter().any(is_listed)
+    name == LOBBY || Provider::KNOWN.iter().any(is_listed)
 }
 
 #[cfg(test)]

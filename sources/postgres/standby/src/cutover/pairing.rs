@@ -3,6 +3,7 @@
 use holdfast_postgres_restore::RestoreServer;
 use holdfast_postgres_schema::system_catalog::databases;
 use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::other_database::IfAlone;
 use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_types::{Fault, Shortfall};
 use std::collections::BTreeMap;
@@ -105,17 +106,15 @@ impl ServerPair {
                 .hint("check the addresses after --old and --to, or run `holdfast standby add` for each database"));
         }
         // No database can be closed from inside.
-        let is_moved = |name: &str| pairs.iter().any(|(database, _)| database.name == name);
-        let mut old_server = self.old.clone();
-        if is_moved(&old_server.dsn().database) {
-            let other = if is_moved("postgres") {
-                "template1"
-            } else {
-                "postgres"
-            };
-            let dsn = old_server.dsn().with_database(other);
-            old_server = RestoreServer::new(old_server.env().clone(), dsn).keeping_role();
-        }
+        let moved: Vec<&str> = pairs
+            .iter()
+            .map(|(database, _)| database.name.as_str())
+            .collect();
+        let old_server = self
+            .old
+            .outside_of(&moved, IfAlone::Stay)
+            .await?
+            .keeping_role();
         let mut moves = Vec::new();
         for (database, name) in &pairs {
             let old = OldDatabase::open(&old_server, database.oid, &database.name).await?;

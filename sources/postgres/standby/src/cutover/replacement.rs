@@ -9,7 +9,8 @@ use holdfast_postgres_schema::system_catalog::databases;
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::hurry::ask_to_hurry;
 use holdfast_postgres_server::identifier::quote;
-use holdfast_postgres_server::session::{Purpose, Session, is_past_login, sql_state};
+use holdfast_postgres_server::other_database::IfAlone;
+use holdfast_postgres_server::session::{Purpose, Session, sql_state};
 use holdfast_source::{OldDatabaseState, ReplacedDatabase};
 use holdfast_types::standby::DatabaseIdentity;
 use holdfast_types::{Fault, Shortfall, Timestamp};
@@ -26,9 +27,6 @@ const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 
 /// The longest time for which the writes wait.
 const MAX_PAUSE: Duration = Duration::from_secs(30);
-
-/// The databases from which another is closed, if the address names that one.
-const OUTSIDE_DATABASES: [&str; 2] = ["postgres", "template1"];
 
 /// See [`holdfast_source::LoggedSource::find_old_database`].
 ///
@@ -82,20 +80,10 @@ async fn connect_outside(
     dsn: &Dsn,
     name: &str,
 ) -> Result<(RestoreServer, Session), Fault> {
-    let mut refusal = Fault::internal("the old server has no other database");
-    let others = std::iter::once(dsn.database.as_str()).chain(OUTSIDE_DATABASES);
-    for other in others {
-        if other == name {
-            continue;
-        }
-        let server = RestoreServer::new(env.clone(), dsn.with_database(other)).keeping_role();
-        match server.maintenance().await {
-            Ok(session) => return Ok((server, session)),
-            Err(fault) if is_past_login(&fault) => refusal = fault,
-            Err(fault) => return Err(fault),
-        }
-    }
-    Err(refusal)
+    let server = RestoreServer::new(env.clone(), dsn.clone()).keeping_role();
+    let server = server.outside_of(&[name], IfAlone::CreateLobby).await?;
+    let session = server.maintenance().await?;
+    Ok((server, session))
 }
 
 /// Returns whether an error shows that the server serves nobody. One that rejects this session still serves others.

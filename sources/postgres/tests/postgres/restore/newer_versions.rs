@@ -77,8 +77,9 @@ async fn every_kind_of_object_goes_from_19_to_19() {
         twin.psql(&other, numbers),
         "the stand-in's archive would name other objects"
     );
+    let real = std::env::var("HOLDFAST_TEST_PG_DUMP_19").ok();
     let limits = Limits {
-        tools: Some(pg_dump_19(&twin, &other, &scratch())),
+        tools: real.or_else(|| Some(pg_dump_19(&twin, &other, &scratch()))),
         ..Limits::default()
     };
     let dsn = server.dsn("postgres").parse().expect("a connection string");

@@ -41,6 +41,16 @@ impl Server {
         Some(self.provider()?.read_fact("database"))
     }
 
+    /// Returns a database for the superuser that no test replaces.
+    #[must_use]
+    pub fn find_lasting_database(&self) -> &'static str {
+        match self.provider() {
+            Some(Provider::Aiven) => "_aiven",
+            Some(Provider::DigitalOcean) => "_dodb",
+            _ => "postgres",
+        }
+    }
+
     /// Returns the superuser's name.
     #[must_use]
     pub fn superuser(&self) -> String {
