@@ -1,6 +1,7 @@
 //! The cluster of one process that `protect` starts if there is no other. It is an ordinary, secure
 //! `holdfast start --config`, whose files are all in one directory.
 
+mod changes;
 mod files;
 mod login;
 mod process;
@@ -20,13 +21,15 @@ use std::fs;
 use std::path::Path;
 
 use self::files::{
-    CONFIG, ENVIRONMENT, PID, SERVICE, TEMPORARY, default_directory, path_in, read_config,
+    CONFIG, ENVIRONMENT, SERVICE, TEMPORARY, default_directory, path_in, read_config,
 };
 use crate::args::{DEFAULT_COORDINATOR, ProtectArgs};
 use crate::commands::start::first_admin::{ADMIN, PASSWORD_FILE};
 use crate::context::Context;
 use crate::local_cluster::KEY_FILE;
 use crate::{roles, typed_line};
+
+const DEFAULT_CONSOLE: &str = "127.0.0.1:7480";
 
 pub(crate) struct OwnCluster {
     directory: String,
@@ -47,7 +50,11 @@ impl OwnCluster {
         let is_chosen = arguments.data_dir.is_some() || arguments.listen.is_some();
         if !own.exists() {
             own.listen = arguments.listen.clone().unwrap_or(own.listen);
-            own.console = arguments.http_addr.clone();
+            own.console = arguments
+                .http_addr
+                .as_deref()
+                .unwrap_or(DEFAULT_CONSOLE)
+                .to_owned();
         }
         let is_alone = context.named_coordinators().is_empty()
             && !context.is_listening(DEFAULT_COORDINATOR).await;
@@ -189,12 +196,8 @@ impl OwnCluster {
         let Some(flag) = flags.into_iter().find(|flag| hint.contains(flag)) else {
             return fault;
         };
-        let stop = match Service::find(&self.directory) {
-            Some(service) => format!("stop {}", service.name()),
-            None => format!("stop the process whose number is in {}", self.path(PID)),
-        };
         fault.hint(format!(
-            "add the path to the list {} in {}, {stop}, and run this command again",
+            "add the path to the list {} in {}, and run this command again with --restart",
             flag.trim_start_matches('-'),
             self.path(CONFIG)
         ))

@@ -197,6 +197,9 @@ pub async fn start_coordinator(
     config.allows_lone_followers = !role.for_good;
     config.is_short_lived = role.for_good;
     config.reflection = !role.for_good;
+    let account = std::env::var("USER")
+        .unwrap_or_else(|_| format!("uid {}", rustix::process::geteuid().as_raw()));
+    config.local_caller = format!("{account}, without a cluster");
     config.secure = role.security.secure;
     config.confines_paths = role.confines_paths;
     config.audit_sink = role.audit_sink;

@@ -19,6 +19,7 @@ mod json_tests;
 mod keys;
 mod notify;
 mod problems;
+mod protection_report;
 mod restored_objects;
 mod schedule;
 mod source;

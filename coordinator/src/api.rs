@@ -29,6 +29,7 @@ mod peers;
 mod points;
 mod promises;
 mod protection;
+mod protection_summary;
 mod residency;
 mod restores;
 mod schedules;

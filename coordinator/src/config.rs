@@ -93,6 +93,8 @@ pub struct CoordinatorConfig {
     pub audit_sink: Option<AuditSink>,
     /// Delivers notifications. Without it, every delivery fails.
     pub notification_transport: Option<Arc<dyn Transport>>,
+    /// Whom records name for a request that has no caller, as in a command without a cluster.
+    pub local_caller: String,
     /// Whether to serve gRPC reflection, which takes a few milliseconds to start.
     pub reflection: bool,
     /// The limits on requests.
@@ -137,6 +139,7 @@ impl CoordinatorConfig {
             confines_paths: false,
             audit_sink: None,
             notification_transport: None,
+            local_caller: "unknown".to_owned(),
             reflection: true,
             limits: ControlLimits::default(),
             lease_margin: Duration::from_secs(1),

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use crate::core::Core;
 use crate::jobs::restore::export_spec;
+use crate::protection_records::record_read;
 use crate::stored_location::for_worker;
 use crate::worker_requests::ask_worker;
 use crate::worker_requests::member_checks::no_leader;
@@ -27,6 +28,7 @@ pub(crate) async fn open(
 ) -> Result<v1::OpenExportResponse, Fault> {
     let term = core.current_term.handle().ok_or_else(no_leader)?.term;
     let (spec, notes) = export_spec(core, request).await?;
+    Box::pin(record_read(core, "export", &spec)).await;
     let database = match &spec.target {
         Target::Databases(names) => names.first(),
         Target::Tables(names) => names.first().map(|table| &table.database),

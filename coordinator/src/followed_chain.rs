@@ -39,7 +39,6 @@ impl FollowedChain {
         let mut chains = Vec::new();
         for spec in specs {
             let store = core.open_collection(&spec.collection, &spec.access).await?;
-            let store = store.only_while_mounted();
             let key = spec.encryption.as_ref();
             chains.push(Self {
                 store: store.with_envelope(envelope(&core.config.cluster_key, key)?),

@@ -10,10 +10,11 @@ mod servers;
 mod waiting;
 
 use futures::future::try_join_all;
+use holdfast_ledger::Job;
 use holdfast_proto::v1;
 use holdfast_types::{
-    AsOf, ErrorCode, Fault, LogRemainder, MemberName, Millis, Shortfall, SourceName, Target,
-    Timestamp, name_server,
+    AsOf, ErrorCode, Fault, JobSpec, LogRemainder, MemberName, Millis, Shortfall, SourceName,
+    Target, Timestamp, name_server,
 };
 
 use self::decision::{Decision, ServerAnswer, decide};
@@ -154,7 +155,19 @@ async fn collect_chain(
     outcome.has_grown = wait.has_grown();
     outcome.lacks_point |= wait.lacks_point();
     outcome.shortfalls.extend(shortfalls.into_iter().flatten());
+    if scope.purpose != CommitPurpose::Removal && has_successor(core, chain) {
+        outcome.shortfalls.clear();
+    }
     Ok(outcome)
+}
+
+/// Returns whether a chain's follower has ended, and a later chain of its collection is followed instead.
+fn has_successor(core: &Core, chain: &FollowedChain) -> bool {
+    let follows_later = |job: &Job| matches!(job.spec().as_ref(), JobSpec::Follow(spec) if spec.collection == chain.collection && spec.path.full > chain.full);
+    chain.read_follower(core, |_| ()).is_none()
+        && core
+            .replica
+            .read(|ledger| ledger.open_jobs().any(follows_later))
 }
 
 /// Returns whether any process has followed a chain after the end of its last layer.

@@ -8,7 +8,7 @@
 use holdfast_collection::{CollectionStore, CollectionUri, Location, Reference};
 use holdfast_ledger::Ledger;
 use holdfast_node::ClusterKey;
-use holdfast_types::{CollectionAccess, ConnectionName, Fault, JobSpec};
+use holdfast_types::{CollectionAccess, ConnectionName, CopyTarget, Fault, JobSpec};
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -190,19 +190,73 @@ pub(crate) fn show_stores(
 }
 
 impl Core {
-    /// Opens a job's collection for writing.
+    /// Opens a job's collection for writing. One that has backups of this cluster is never created anew, because its
+    /// disk may only be unmounted.
     pub(crate) async fn open_collection(
         &self,
         address: &str,
         access: &CollectionAccess,
     ) -> Result<CollectionStore, Fault> {
+        self.open_guarded(address, access, None).await
+    }
+
+    /// Opens the target of a copy of `from`.
+    pub(crate) async fn open_copy_target(
+        &self,
+        from: &CollectionStore,
+        to: &CopyTarget,
+    ) -> Result<CollectionStore, Fault> {
+        let key = &self.config.cluster_key;
+        let location = self
+            .replica
+            .read(|ledger| location_of(ledger, key, &to.collection, &to.access))?;
+        let store = self.bounded(
+            format!("opening {}", to.collection),
+            from.open_target(&location),
+        );
+        Ok(store.await?.with_connections(&to.access.connections))
+    }
+
+    /// Returns whether this cluster has backups in a collection.
+    pub(crate) fn has_backups_in(&self, address: &str) -> bool {
+        self.replica
+            .read(|ledger| ledger.catalogue().of_collection(address).next().is_some())
+    }
+
+    /// Like [`Self::open_collection`]. Nor is one created in which a backup has `claimed` the directory of its full.
+    pub(crate) async fn open_guarded(
+        &self,
+        address: &str,
+        access: &CollectionAccess,
+        claimed: Option<&str>,
+    ) -> Result<CollectionStore, Fault> {
         let key = &self.config.cluster_key;
         let location = self
             .replica
             .read(|ledger| location_of(ledger, key, address, access))?;
-        let opening = CollectionStore::open_all(&self.stores, &location, &self.env);
+        let opening = async {
+            if claimed.is_some() || self.has_backups_in(address) {
+                CollectionStore::open_mounted(&self.stores, &location, &self.env, claimed).await
+            } else {
+                CollectionStore::open_all(&self.stores, &location, &self.env).await
+            }
+        };
         let store = self.bounded(format!("opening {address}"), opening).await?;
         Ok(store.with_connections(&access.connections))
+    }
+
+    /// Fails if this cluster has backups in a directory that shows no trace of any.
+    pub(crate) async fn check_mounted(
+        &self,
+        address: &str,
+        access: &CollectionAccess,
+    ) -> Result<(), Fault> {
+        if !self.has_backups_in(address) {
+            return Ok(());
+        }
+        let store = self.open_collection(address, access).await?;
+        let what = format!("looking for the backups in {address}");
+        self.bounded(what, store.check_mounted()).await
     }
 
     /// Opens a collection that must exist.

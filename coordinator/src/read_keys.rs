@@ -103,29 +103,41 @@ impl ReadKeys {
                 template.source
             ))
         };
-        if !is_own {
-            let taken_up = core.bounded(&listing, find_taken_up(core, store)).await?;
-            if taken_up.get(full) != Some(&lineage) {
-                return Err(not_own());
-            }
-        }
         let current = read_ring(open_keys(core, template.keys.as_ref())?)?;
         // Only the incremental schedule of a pair has former keys.
         let mut former = former_rings(core, &schedule)?;
         if let Some(partner) = partner {
             former.extend(former_rings(core, &partner)?);
         }
-        let (open, _) = Box::pin(open_by_any(core, store, full, &current, &former)).await?;
-        // Check the source in the manifest too. Anybody who can write to the store can forge a
-        // record, but not a manifest that these keys open.
-        if !is_own {
-            let path = LayerPath::full(full);
-            let layer = core.bounded(&listing, open.store.load_layer(&path)).await?;
-            if layer.manifest.source != template.source {
-                return Err(not_own());
-            }
+        let opened = Box::pin(open_by_any(core, store, full, &current, &former)).await;
+        if is_own {
+            return Ok(opened?.0);
         }
-        Ok(open)
+        let taken_up = core.bounded(&listing, find_taken_up(core, store)).await?;
+        let is_taken_up = taken_up.get(full) == Some(&lineage);
+        let open = match opened {
+            Err(fault) if !is_taken_up && !fault.is_retryable() => return Err(not_own()),
+            opened => opened?.0,
+        };
+        // Anybody who can write to the store can forge a record, but not a manifest that these keys open.
+        let path = LayerPath::full(full);
+        let layer = core.bounded(&listing, open.store.load_layer(&path)).await?;
+        if is_taken_up && layer.manifest.source == template.source {
+            return Ok(open);
+        }
+        // A command without a cluster may have backed up the schedule's own server.
+        let newest_own = core.replica.read(|ledger| {
+            let mut layers = ledger.catalogue().of_collection(&address).rev();
+            let own = layers.find(|layer| layer.source == template.source)?;
+            Some(own.path.clone())
+        });
+        let path = newest_own.ok_or_else(not_own)?;
+        let (own, _) = Box::pin(open_by_any(core, store, &path.full, &current, &former)).await?;
+        let own = core.bounded(&listing, own.store.load_layer(&path)).await?;
+        let is_alike = own.manifest.has_source_of(&layer.manifest)
+            && own.manifest.kind.is_logged()
+            && own.manifest.target.normal() == layer.manifest.target.normal();
+        if is_alike { Ok(open) } else { Err(not_own()) }
     }
 }
 

@@ -285,7 +285,10 @@ mod tests {
     use super::*;
 
     fn ack(sequence: u64) -> v1::leader_message::Body {
-        v1::leader_message::Body::HeartbeatAck(v1::HeartbeatAck { sequence })
+        v1::leader_message::Body::HeartbeatAck(v1::HeartbeatAck {
+            sequence,
+            disk_is_full: false,
+        })
     }
 
     fn id(text: &str) -> WorkerId {

@@ -9,10 +9,12 @@ pub(crate) mod target;
 use holdfast_ledger::{Action, Ledger, Outcome, Setting};
 use holdfast_proto::v1;
 use holdfast_types::{
-    Fault, HoldId, JobId, JobKind, JobOptions, JobSpec, Locality, RequestKey, SourceName, Timestamp,
+    Fault, HoldId, JobId, JobKind, JobOptions, JobSpec, Locality, RequestKey, RestorePurpose,
+    RestoreSpec, SourceName, Timestamp,
 };
 
 use crate::core::Core;
+use crate::protection_records::record_read;
 
 pub(crate) use schedulable::read_template;
 pub(crate) use server_address::{is_same_server, with_database_of};
@@ -22,6 +24,16 @@ pub(crate) use target::{read_target, wire_target};
 /// The maximum number of ids tried for one submission. Two taken ids in a row mean that the clock
 /// is far in the past.
 const ID_ATTEMPTS: usize = 3;
+
+/// Names a job that gives rows to a person. Restore tests have records of their own, and a standby counts when it is promoted.
+fn name_read(spec: &RestoreSpec) -> Option<&'static str> {
+    match spec.job_options.purpose() {
+        RestorePurpose::Restore => Some("restore"),
+        RestorePurpose::Undo(_) => Some("undo"),
+        RestorePurpose::Promotion(_) => Some("promotion"),
+        RestorePurpose::Test(_) | RestorePurpose::Standby(_) => None,
+    }
+}
 
 /// Parses an optional idempotency key.
 pub(crate) fn request_key(text: &str) -> Result<Option<RequestKey>, Fault> {
@@ -121,6 +133,12 @@ pub(crate) async fn propose(
         };
         match core.replica.propose(action).await? {
             Outcome::Job { job, existed } => {
+                if !existed
+                    && let JobSpec::Restore(spec) = &spec
+                    && let Some(action) = name_read(spec)
+                {
+                    Box::pin(record_read(core, action, spec)).await;
+                }
                 return Ok(v1::SubmitJobResponse {
                     job: job.0,
                     existed,

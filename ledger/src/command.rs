@@ -36,6 +36,10 @@ use crate::version_1;
 /// restore tests on private servers, and the closing of a chain that has lost its schedule.
 pub const COMMAND_LEVEL: u32 = 6;
 
+/// The level from which the ledger dates cadences, counts urgent incrementals, and does not revert a restore that
+/// never reached its server.
+pub(crate) const WATCH_LEVEL: u32 = 6;
+
 /// The command level from which the ledger recovers from a clock that was ahead.
 pub const WRONG_CLOCK_LEVEL: u32 = 5;
 

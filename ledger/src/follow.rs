@@ -36,6 +36,9 @@ pub(crate) struct FollowBody {
     /// How often a change of its schedule has changed the job's specification.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub(crate) settings_version: u32,
+    /// The number of the last incrementals that each had to bring a database's log back.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub(crate) urgent_in_a_row: u32,
 }
 
 /// How far a database is protected.

@@ -12,7 +12,7 @@ use crate::job::Job;
 use crate::ledger::Ledger;
 use crate::pending::LeasableTasks;
 use crate::schedule::ScheduleRecord;
-use crate::settings::Settings;
+use crate::settings::{MAX_FOLLOWER_BACKOFF, Settings};
 use crate::tasks::{LeaseState, ReadyTask, Segment, SlotRef, StepRun, TaskIndex, TaskView};
 use crate::worker::WorkerRecord;
 
@@ -255,8 +255,11 @@ impl Ledger {
         work: Option<&LeaseState>,
     ) -> ReadyTask {
         let backoff_until = work.and_then(|work| {
-            work.failed_at
-                .map(|at| at.plus(self.settings.backoff(work.attempts)))
+            let mut backoff = self.settings.backoff(work.attempts);
+            if job.follow().is_some() {
+                backoff = backoff.min(MAX_FOLLOWER_BACKOFF);
+            }
+            work.failed_at.map(|at| at.plus(backoff))
         });
         ReadyTask {
             task: TaskId { job: job.id, index },

@@ -66,6 +66,9 @@ pub struct ScheduleRecord {
     /// When it was paused for an upgrade of its source's servers, while that pause lasts.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub upgrade_since: Option<Timestamp>,
+    /// When its cadence or its collection last changed.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub cadence_since: Option<Timestamp>,
 }
 
 /// A run of a schedule.

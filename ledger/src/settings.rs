@@ -211,6 +211,9 @@ impl Settings {
 /// to notice its return.
 pub const MAX_BACKOFF: Millis = Millis(60_000);
 
+/// The longest backoff of a follower. While it waits, commits are in no backup.
+pub(crate) const MAX_FOLLOWER_BACKOFF: Millis = Millis(10_000);
+
 const MAX_DOUBLINGS: u32 = 16;
 
 #[cfg(test)]

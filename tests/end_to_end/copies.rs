@@ -185,6 +185,12 @@ async fn a_schedule_keeps_its_copy_current_through_an_outage() {
     })
     .await;
     fs::remove_file(place.path("away")).expect("it goes");
+    eventually("the copy waits for its disk", || async {
+        let shown = command("schedule show nightly").stdout;
+        shown.contains("is its disk mounted?").then_some(())
+    })
+    .await;
+    fs::create_dir_all(format!("{second}/metadata/index")).expect("a directory");
     until_count(&second, 2).await;
     eventually("the loss is reported", || async {
         let health = cluster.command(&["health"]).stdout;

@@ -1,8 +1,11 @@
 //! The cluster of one process that `holdfast protect` starts.
 
 mod bill;
+mod changes;
+mod full_disk;
 mod life;
 mod lost_disk;
+mod lost_objects;
 mod machine;
 mod moved;
 mod names;

@@ -1,7 +1,7 @@
 //! Opens collections from the address and access data that the leader sends.
 
 use holdfast_collection::{CollectionStore, CollectionUri, Location};
-use holdfast_types::{CollectionAccess, Fault};
+use holdfast_types::{CollectionAccess, CopyTarget, Fault, JobSpec};
 
 use crate::core::Core;
 
@@ -26,6 +26,27 @@ impl Core {
         let location = self.location(address, access)?;
         let store = CollectionStore::open_all(&self.stores, &location, &self.env).await?;
         Ok(store.with_connections(&access.connections))
+    }
+
+    /// Opens the collection of a running job, which waits while the collection's disk is not mounted.
+    pub(crate) async fn open_mounted(&self, spec: &JobSpec) -> Result<CollectionStore, Fault> {
+        let access = spec.access();
+        let location = self.location(spec.collection(), access)?;
+        let opening =
+            CollectionStore::open_mounted(&self.stores, &location, &self.env, spec.chains().next());
+        Ok(opening.await?.with_connections(&access.connections))
+    }
+
+    /// Opens the target of a copy of `from`.
+    pub(crate) async fn open_copy_target(
+        &self,
+        from: &CollectionStore,
+        to: &CopyTarget,
+    ) -> Result<CollectionStore, Fault> {
+        let store = from
+            .open_target(&self.location(&to.collection, &to.access)?)
+            .await?;
+        Ok(store.with_connections(&to.access.connections))
     }
 
     /// Opens a collection that must exist.

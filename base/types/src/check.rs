@@ -76,6 +76,8 @@ pub enum Need {
     Restore,
     /// The server's safety from the slots of others. Only the check of a schedule reports it.
     Safety,
+    /// A backup of pg_cron's jobs, which row-level security hides from most roles.
+    CronJobs,
 }
 
 /// A right, a setting or a key that is missing.

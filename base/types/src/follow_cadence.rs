@@ -85,6 +85,12 @@ impl FollowCadence {
         (self.period * 3).max(Duration::from_secs(5))
     }
 
+    /// Returns the interval of the checks that the store still has the log since the newest layer.
+    #[must_use]
+    pub fn between_log_checks(self) -> Duration {
+        self.between_checks().min(LONGEST_PERIOD.into())
+    }
+
     /// Returns how long a round waits for its point, and a pack of quiet segments for the other
     /// databases.
     #[must_use]

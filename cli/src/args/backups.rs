@@ -158,6 +158,8 @@ pub struct ReportArgs {
     /// Read the collection in this process, without a cluster
     #[arg(long)]
     pub local: bool,
+    #[command(flatten)]
+    pub keys: KeyArgs,
 }
 
 /// Arguments of `backups`. A collection without a subcommand means `list`.

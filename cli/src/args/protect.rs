@@ -55,7 +55,8 @@ pub struct ProtectArgs {
     #[arg(long)]
     pub ignore_existing_backups: bool,
     /// Go on in spite of a shortfall: unlimited-wal, if the server cannot limit the WAL that a slot keeps;
-    /// publication, to read the log through one, which can make a migration fail
+    /// publication, to read the log through one, which can make a migration fail; cron-jobs, to leave out the
+    /// jobs of pg_cron
     #[arg(long, value_name = "NAME")]
     pub accept: Vec<String>,
     /// Only check, and show the plan
@@ -76,6 +77,9 @@ pub struct ProtectArgs {
     /// Turn a background process into a service of systemd. A new cluster is one where systemd runs
     #[arg(long, help_heading = NEW_CLUSTER)]
     pub service: bool,
+    /// Stop the cluster's process first, so that it reads its configuration again, or runs a new release
+    #[arg(long, conflicts_with = "dry_run", help_heading = NEW_CLUSTER)]
+    pub restart: bool,
     /// Start a background process, which a restart of the machine ends, even where systemd runs
     #[arg(long, env = "HOLDFAST_NO_SERVICE", value_parser = FalseyValueParser::new(), help_heading = NEW_CLUSTER)]
     pub no_service: bool,
@@ -88,9 +92,9 @@ pub struct ProtectArgs {
     /// Its address. Default: 127.0.0.1:7420
     #[arg(long, value_name = "HOST:PORT", help_heading = NEW_CLUSTER)]
     pub listen: Option<String>,
-    /// The address of its console
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7480", help_heading = NEW_CLUSTER)]
-    pub http_addr: String,
+    /// The address of its console. Default: 127.0.0.1:7480
+    #[arg(long, value_name = "HOST:PORT", help_heading = NEW_CLUSTER)]
+    pub http_addr: Option<String>,
     /// Do not encrypt. Without any key, a passphrase is made in ~/holdfast-NAME.passphrase
     #[arg(long, conflicts_with_all = ["passphrase", "passphrase_file", "kms", "kms_file"], help_heading = ENCRYPTION)]
     pub no_encryption: bool,

@@ -30,11 +30,15 @@ pub(super) async fn run(context: &Context, arguments: ProtectArgs) -> Result<Exi
     }
     // The own cluster is the one that this command starts on this machine. `None` means that another cluster is used.
     let own = OwnCluster::choose(context, &arguments).await?;
-    if own.is_none() && arguments.service {
-        return Err(Fault::invalid(
-            "--service is for a cluster that this command starts, and there is another",
-        )
-        .hint("leave it out"));
+    match &own {
+        None => OwnCluster::refuse_options(&arguments)?,
+        Some(own) if own.exists() => {
+            // A later refusal must not leave the cluster stopped.
+            if own.apply_options(context, &arguments).await? {
+                Box::pin(own.start(context)).await?;
+            }
+        }
+        Some(_) => {}
     }
     let mut plan = Box::pin(ProtectPlan::read(context, &arguments, own.as_ref())).await?;
     Box::pin(replica::check(context, &plan)).await?;
@@ -129,6 +133,7 @@ async fn restart(context: &Context, arguments: &ProtectArgs) -> Result<Exit, Fau
                 .hint("to change a protection, repeat its server and collection"),
         );
     }
+    own.apply_options(context, arguments).await?;
     if own.needs_service(context, arguments).await {
         Service::prepare().await?;
         own.install_service(context).await?;

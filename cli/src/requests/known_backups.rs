@@ -30,10 +30,8 @@ pub(crate) async fn find_collection(
     as_of: Option<AsOf>,
     option: Option<&str>,
 ) -> Result<Vec<String>, Fault> {
-    let mut known = of_schedules(api.list_schedules().await?, target);
-    if known.is_empty() {
-        known = of_sources(api.list_sources().await?, target);
-    }
+    let (schedules, sources) = (api.list_schedules().await?, api.list_sources().await?);
+    let mut known = list_locations(schedules, sources, target);
     let at = as_of.and_then(|as_of| as_of.instant(context.env.clock.now()).ok());
     if let (Some(at), [_, _, ..]) = (at, known.as_slice()) {
         let mut covering = Vec::new();
@@ -110,10 +108,7 @@ pub(crate) async fn find_named(
     if schedules.schedules.iter().any(keeps_changes) {
         schedules.schedules.retain(keeps_changes);
     }
-    let mut known = of_schedules(schedules, &target);
-    if known.is_empty() {
-        known = of_sources(sources, &target);
-    }
+    let known = list_locations(schedules, sources, &target);
     if known.is_empty() {
         let message = format!("the cluster has no backups of a source or database named {name}");
         return Err(
@@ -149,11 +144,7 @@ pub(crate) async fn resolve_source_name(
     schedules
         .schedules
         .retain(|schedule| schedule.source == name);
-    let everything = v1::Target::default();
-    let mut known = of_schedules(schedules, &everything);
-    if known.is_empty() {
-        known = of_sources(sources, &everything);
-    }
+    let known = list_locations(schedules, sources, &v1::Target::default());
     let places: Vec<String> = known.iter().map(describe_location).collect();
     match places.as_slice() {
         [] => Err(Fault::not_found(format!("source {name} has no backups"))
@@ -193,6 +184,32 @@ fn add(known: &mut Vec<BackupLocation>, stores: Vec<String>, writer: String) {
     if known.iter().all(|location| location.stores != stores) {
         known.push(BackupLocation { stores, writer });
     }
+}
+
+/// Lists the collections of the schedules, or else those of the sources' newest backups. A schedule that has moved
+/// counts from its first backup on, because the log goes to its former collection until then.
+fn list_locations(
+    mut schedules: v1::ListSchedulesResponse,
+    sources: v1::ListSourcesResponse,
+    target: &v1::Target,
+) -> Vec<BackupLocation> {
+    let is_followed_elsewhere = |schedule: &v1::Schedule| {
+        let own = sources
+            .sources
+            .iter()
+            .filter(|own| own.name == schedule.source);
+        let mut parts = own.flat_map(|source| &source.protection);
+        schedule.newest_backup.is_empty()
+            && parts.any(|part| part.target == schedule.target && part.log.is_some())
+    };
+    schedules
+        .schedules
+        .retain(|schedule| !is_followed_elsewhere(schedule));
+    let known = of_schedules(schedules, target);
+    if known.is_empty() {
+        return of_sources(sources, target);
+    }
+    known
 }
 
 fn of_schedules(listed: v1::ListSchedulesResponse, target: &v1::Target) -> Vec<BackupLocation> {

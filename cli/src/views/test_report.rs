@@ -1,10 +1,11 @@
-//! The report of a period's restore tests. It depends only on the collection and on the week.
+//! The report on a collection's protection and restore tests in a period. It needs only the collection.
 
 use holdfast_client::v1;
 use holdfast_collection::TestOutcome;
 use holdfast_types::{Fault, Timestamp, count_of};
 use serde::Serialize;
 
+use super::protection_report::ProtectionReport;
 use super::test_gaps::ReportPeriod;
 use super::values::seconds;
 use crate::output::Table;
@@ -13,6 +14,7 @@ use crate::output::Table;
 pub(crate) struct TestReport {
     since: Option<String>,
     until: Option<String>,
+    protection: ProtectionReport,
     tests: Vec<v1::TestRecord>,
     gaps: Vec<Gap>,
     unreadable: Vec<v1::UnreadableRecord>,
@@ -39,6 +41,7 @@ impl TestReport {
         let mut report = Self {
             since: period.since.map(|time| time.to_string()),
             until: period.until.map(|time| time.to_string()),
+            protection: ProtectionReport::new(listed.protection.unwrap_or_default(), period),
             tests: Vec::new(),
             gaps: Vec::new(),
             unreadable: listed.unreadable,
@@ -92,7 +95,7 @@ impl TestReport {
     }
 
     pub(crate) fn text(&self) -> String {
-        let mut lines = Vec::new();
+        let mut lines = vec![self.protection.text()];
         if !self.tests.is_empty() {
             lines.push(format!("{}\n", self.make_table()));
         }
@@ -113,7 +116,7 @@ impl TestReport {
         }
         for record in &self.unreadable {
             lines.push(format!(
-                "unreadable: {}, the record of the test of {}: {}",
+                "unreadable: {}, a record of {}: {}",
                 record.object,
                 show_time(&record.started),
                 record.reason
@@ -233,7 +236,7 @@ fn read_time(text: &str) -> Result<Timestamp, Fault> {
 }
 
 /// Returns a time without its fraction of a second.
-fn show_time(text: &str) -> String {
+pub(super) fn show_time(text: &str) -> String {
     read_time(text).map_or_else(
         |_| text.to_owned(),
         |time| time.format("%Y-%m-%dT%H:%M:%SZ"),

@@ -3,7 +3,7 @@
 //! Code behind the guard needs the caller in a few places, and finds it here. Without a call, the
 //! work is the cluster's own or that of a one-shot command, and nothing is restricted.
 
-use holdfast_ledger::{AuditEntry, Job};
+use holdfast_ledger::{AuditEntry, Job, Principal};
 use holdfast_types::{Fault, Role, SourceName};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,6 +33,11 @@ pub(super) struct Call {
 
 pub(super) fn current() -> Option<Arc<Call>> {
     CALL.try_with(Arc::clone).ok()
+}
+
+/// Returns the caller, if there is one.
+pub(crate) fn find_principal() -> Option<Principal> {
+    Some(current()?.rights.principal.clone())
 }
 
 /// The audit entry for the next command to carry.

@@ -529,7 +529,17 @@ impl ControlApi for Guard {
 
     async fn test_channel(&self, name: &str) -> Result<v1::TestChannelResponse, Fault> {
         let rule = Rule::change("TestChannel", ClusterAdmin).with("name", name);
-        self.run(rule, self.inner.test_channel(name)).await
+        // The audit log must show a failed test as a failure, although the caller gets an answer.
+        let mut failure = None;
+        let testing = async {
+            let answer = self.inner.test_channel(name).await?;
+            if answer.error.is_empty() {
+                return Ok(answer);
+            }
+            Err(Fault::precondition(failure.insert(answer).error.clone()))
+        };
+        let outcome = self.run(rule, Box::pin(testing)).await;
+        failure.map_or(outcome, Ok)
     }
 
     async fn put_user(&self, request: v1::PutUserRequest) -> Result<v1::User, Fault> {

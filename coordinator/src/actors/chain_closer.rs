@@ -17,7 +17,7 @@ use crate::core::Core;
 use crate::jobs::backup::submit_scheduled;
 use crate::leader_term::LeaderTerm;
 use crate::pauses::choose_pause;
-use crate::schedule::{additions_of, check_mounted, ends_chain, make_request};
+use crate::schedule::{additions_of, ends_chain, make_request};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -127,7 +127,6 @@ async fn advance(
 }
 
 async fn back_up(core: &Core, schedule: &ScheduleRecord, full: String) -> Result<(), Fault> {
-    check_mounted(core, &schedule.template).await?;
     let key = RequestKey::of_run(schedule.id, core.env.clock.now()).to_string();
     let request = make_request(core, schedule, Layer::AppendTo(full), String::new(), key)?;
     let submitting = submit_scheduled(core, request, additions_of(core, schedule)?);

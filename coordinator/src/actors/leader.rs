@@ -154,7 +154,9 @@ impl LeaderTasks {
                 expiry::clock::start(core, &term),
                 copy::clock::start(core, &term),
                 trend_clock::start(core, &term),
+                crate::damage::start(core, &term),
                 crate::losses::watch::start(core, &term),
+                crate::protection_records::start(core, &term),
                 crate::schedule::upgrade_watch::start(core, &term),
                 restore_test::clock::start(core, &term),
                 restore_test::recorder::start(core, &term),
@@ -164,6 +166,7 @@ impl LeaderTasks {
                 key_watch::start(core, &term),
                 notify::start_watch(core, &term),
                 notify::start_delivery(core, &term),
+                notify::start_disk_alarm(core, &term),
             ],
             term,
         }

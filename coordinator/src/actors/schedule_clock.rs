@@ -32,7 +32,7 @@ use crate::jobs::backup::submit_scheduled;
 use crate::leader_term::LeaderTerm;
 use crate::run_attempts::RunAttempts;
 use crate::schedule::{
-    ChainEnds, ClockWatch, additions_of, check_mounted, ends_chain, find_unused_time, make_request,
+    ChainEnds, ClockWatch, additions_of, ends_chain, find_unused_time, make_request,
 };
 
 /// The interval between checks for due runs. Cron's resolution is a minute.
@@ -215,7 +215,6 @@ impl DueRun {
     /// Submits the run. Returns its job, and the version of the schedule's keys that opened the
     /// chain.
     async fn submit(&self, core: &Core) -> Result<(JobId, Option<u32>), Fault> {
-        check_mounted(core, &self.record.template).await?;
         let as_of = if self.is_logged {
             None
         } else {

@@ -103,7 +103,7 @@ macro_rules! implement_service {
         required { $(
             $(#[$call_doc:meta])*
             $call:ident($call_request:ident) -> $call_response:ident:
-                $call_kind:ident, $call_limit:ident $(, needs calendars if $test:ident)?;
+                $call_kind:ident, $call_limit:ident;
         )* }
         added { $(
             $(#[$added_doc:meta])*

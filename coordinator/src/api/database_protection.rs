@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use super::follow_view::{followed, seconds};
 use super::promises::{Promise, list_promises};
-use super::protection::{damaged_chains, find_complete_until};
+use super::protection::find_complete_until;
 use super::view_context::ViewContext;
+use crate::damage::damaged_chains;
 use crate::schedule::{awaits_first_backup, has_missed_interval};
 use crate::server_clocks::ServerClock;
 
@@ -108,6 +109,8 @@ impl PromiseJudge<'_> {
             let state = match recovery_point {
                 _ if self.context.term.is_none() => ProtectionState::Unknown,
                 _ if self.is_damaged => ProtectionState::Unprotected,
+                // Its follower goes on, but the ledger takes no report.
+                Some(_) if self.context.cramped.is_some() => ProtectionState::Unknown,
                 Some(promised) if reach.until.is_some() => self.judge_age(age, promised),
                 _ => by_schedule,
             };

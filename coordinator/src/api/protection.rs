@@ -4,19 +4,17 @@
 use holdfast_ledger::{ComparedDatabase, Job, LayerRecord, Ledger};
 use holdfast_node::ClusterKey;
 use holdfast_proto::v1;
-use holdfast_types::{Hlc, JobId, JobSpec, JobState, SourceName, Timestamp};
+use holdfast_types::{Hlc, JobId, JobSpec, SourceName, Timestamp};
 use std::collections::BTreeMap;
 
 use super::follow_view::followed;
 use super::view_context::ViewContext;
+use crate::damage::{ChainRef, damaged_chains};
 use crate::location::show_stores;
 use crate::{moved_databases, submit};
 
 /// The newest layer of each target, by the target's canonical form.
 type NewestLayers<'a> = BTreeMap<String, &'a LayerRecord>;
-
-/// A chain: its collection, and the directory of its full.
-pub(super) type ChainRef<'a> = (&'a str, &'a str);
 
 /// A layer's chain, its end and its start.
 type LayerKey<'a> = (ChainRef<'a>, Hlc, Option<Hlc>);
@@ -215,29 +213,6 @@ fn is_newer(layer: LayerKey<'_>, other: LayerKey<'_>) -> bool {
         // are compactions.
         (end, start) > (other_end, other_start)
     }
-}
-
-/// Returns the chains in which a verification found damage, unless a later one found them intact.
-pub(super) fn damaged_chains(ledger: &Ledger) -> BTreeMap<ChainRef<'_>, JobId> {
-    let mut damaged = BTreeMap::new();
-    // The oldest job comes first.
-    for job in ledger.jobs() {
-        let spec: &JobSpec = job.spec();
-        let (JobSpec::Verify(looked_at) | JobSpec::CheckFiles(looked_at)) = spec else {
-            continue;
-        };
-        let Some((path, _)) = looked_at.layers.first() else {
-            continue;
-        };
-        let chain = (looked_at.collection.as_str(), path.full.as_str());
-        let has_read_all = matches!(spec, JobSpec::Verify(_));
-        if !job.findings().is_empty() {
-            damaged.insert(chain, job.id());
-        } else if has_read_all && job.state() == JobState::Succeeded {
-            damaged.remove(&chain);
-        }
-    }
-    damaged
 }
 
 #[cfg(test)]

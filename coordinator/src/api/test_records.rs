@@ -1,12 +1,14 @@
-//! Lists the records that restore tests have left in a collection.
+//! Lists the records that restore tests have left in a collection, with the summary of its protection.
 
 use futures::{StreamExt, stream};
-use holdfast_collection::{CollectionStore, TestRecord, TestRecordName};
+use holdfast_collection::{Census, CollectionStore, TestRecord, TestRecordName};
 use holdfast_proto::v1;
 use holdfast_types::{Fault, Timestamp};
 use std::collections::BTreeMap;
 
+use super::protection_summary::summarise;
 use crate::core::Core;
+use crate::encryption::read_ring;
 use crate::jobs::restore_test::recorder::complete_records;
 use crate::location::Collection;
 
@@ -55,6 +57,17 @@ pub(super) async fn list(
             }),
         }
     }
+    let keys = read_ring(request.encryption)?;
+    let summarising = summarise(core, &store, &keys, since..until, &mut response.unreadable);
+    let protection = core
+        .bounded(format!("reading {collection}"), Box::pin(summarising))
+        .await?;
+    for record in &mut response.records {
+        if !protection.source.is_empty() && record.source_tag == Census::tag(&protection.source) {
+            record.source.clone_from(&protection.source);
+        }
+    }
+    response.protection = Some(protection);
     Ok(response)
 }
 

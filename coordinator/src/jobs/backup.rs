@@ -177,6 +177,8 @@ async fn submit_once(
     let (cluster, source) = core
         .replica
         .read(|ledger| identify(ledger, &parsed.source))?;
+    let access = parsed.collection.access(&core.config.cluster_key);
+    Box::pin(core.check_mounted(&parsed.collection.to_string(), &access)).await?;
     let note = if key.as_ref().is_some_and(RequestKey::is_of_a_run) {
         None
     } else {

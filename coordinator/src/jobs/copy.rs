@@ -117,8 +117,8 @@ impl CopiedSchedule {
     }
 
     async fn open_copy(&self, core: &Core) -> Result<CollectionStore, Fault> {
-        let to = &self.copy.to;
-        core.open_collection(&to.collection, &to.access).await
+        let first = self.open_first(core).await?;
+        core.open_copy_target(&first, &self.copy.to).await
     }
 
     /// Passes the first collection's pins and records of moves on to the copy.

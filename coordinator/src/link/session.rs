@@ -201,6 +201,7 @@ async fn handle_worker_message(
             if core.replica.leads_for_sure() {
                 let ack = v1::HeartbeatAck {
                     sequence: heartbeat.sequence,
+                    disk_is_full: core.replica.cramped().is_some(),
                 };
                 term.sessions
                     .send(worker, incarnation, Down::HeartbeatAck(ack));

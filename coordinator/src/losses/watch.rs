@@ -125,13 +125,7 @@ async fn read_collection(core: &Core, term: &LeaderTerm, template: &BackupTempla
         let store = open_collection(core, template).await?;
         term.losses.refresh(collection, &store).await
     };
-    let is_unused = core.replica.read(|ledger| {
-        ledger
-            .catalogue()
-            .of_collection(collection)
-            .next()
-            .is_none()
-    });
+    let is_unused = !core.has_backups_in(collection);
     match core.bounded("reading the pins", Box::pin(reading)).await {
         Ok(()) => {}
         // A collection that has had backups may only be unmounted.

@@ -44,7 +44,7 @@ pub(crate) async fn remove(core: &Core, name: &str) -> Result<(), Fault> {
     core.replica.make(Action::Notify(change)).await
 }
 
-/// Sends a test message past the channel's queue. A success ends the channel's backoff.
+/// Sends a test message past the channel's queue. The channel then counts as failing, or as working.
 pub(crate) async fn test(core: &Core, name: &str) -> Result<v1::TestChannelResponse, Fault> {
     let name: ChannelName = name.parse()?;
     if core.current_term.handle().is_none() {
@@ -58,24 +58,24 @@ pub(crate) async fn test(core: &Core, name: &str) -> Result<v1::TestChannelRespo
     let channel = channel.ok_or_else(|| unknown_channel(&name))?;
     let now = core.env.clock.now();
     let message = Message::test(cluster, core.ids.next(now).0, now);
-    if let Err(fault) = delivery::send(core, &channel.definition, &[message]).await {
-        let error = shortened(&fault.to_string());
-        return Ok(v1::TestChannelResponse { error });
-    }
-    let success = Action::Notify(NotifyChange::Attempt {
+    let sent = delivery::send(core, &channel.definition, &[message]).await;
+    let error = sent.err().map(|fault| shortened(&fault.to_string()));
+    let attempt = Action::Notify(NotifyChange::Attempt {
         channel: name,
         changed_at: channel.changed_at,
         message: None,
-        error: None,
+        error: error.clone(),
     });
     // This command does not name the caller, because the coordinator that took the call writes the
     // audit entry.
-    let mut command = core.replica.stamp(success);
+    let mut command = core.replica.stamp(attempt);
     command.call = None;
     if let Err(fault) = core.replica.propose_command(&command).await {
-        tracing::debug!(%fault, "a successful test was not recorded");
+        tracing::debug!(%fault, "a test was not recorded");
     }
-    Ok(v1::TestChannelResponse::default())
+    Ok(v1::TestChannelResponse {
+        error: error.unwrap_or_default(),
+    })
 }
 
 /// Lists the channels and the notifications.

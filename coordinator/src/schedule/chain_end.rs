@@ -1,7 +1,7 @@
 //! Decides whether a schedule's chain has ended, and when the next full is taken.
 //!
-//! A chain ends when its source no longer keeps the history for the next incremental, or when a run
-//! finds that none can follow. The full schedule then runs immediately.
+//! A chain ends when its source no longer keeps the history for the next incremental, when a run
+//! finds that none can follow, or when it has lost objects. The full schedule then runs immediately.
 //!
 //! A full is expensive on a large source. None is taken if the regular one is due before the next
 //! incremental. If no incremental followed an extra full, the next one waits until an incremental
@@ -17,7 +17,9 @@ use holdfast_types::{
     ErrorCode, Fault, JobId, JobSpec, JobState, Millis, ScheduleId, ScheduledLayer, SourceName,
     Timestamp,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::damage::{ChainRef, damaged_chains};
 
 use crate::jobs::backup::is_alone;
 
@@ -48,6 +50,7 @@ pub(crate) struct ChainEnds<'a> {
     ledger: &'a Ledger,
     /// The source and collection of each chain for which a hold retains history.
     held: BTreeSet<(&'a SourceName, &'a str)>,
+    damaged: BTreeMap<ChainRef<'a>, JobId>,
 }
 
 impl<'a> ChainEnds<'a> {
@@ -60,12 +63,20 @@ impl<'a> ChainEnds<'a> {
         Self {
             ledger,
             held: held.collect(),
+            damaged: damaged_chains(ledger),
         }
     }
 
     /// Returns why no incremental can follow. Returns `None` if one can according to the ledger, or
     /// if the schedule has neither incrementals nor a recovery point.
     pub(crate) fn why(&self, record: &ScheduleRecord) -> Option<String> {
+        let continues_chain =
+            record.layer == ScheduledLayer::Incremental || record.partner.is_none();
+        if let Some(job) = self.find_damage(record).filter(|_| continues_chain) {
+            return Some(format!(
+                "job {job} has found that the chain has lost objects"
+            ));
+        }
         let needs_chain = match record.layer {
             ScheduledLayer::Incremental => !record.waits_for_full,
             ScheduledLayer::Full => {
@@ -110,6 +121,17 @@ impl<'a> ChainEnds<'a> {
         })
     }
 
+    /// Returns the job that has found damage in a schedule's newest chain.
+    fn find_damage(&self, record: &ScheduleRecord) -> Option<JobId> {
+        if self.damaged.is_empty() {
+            return None;
+        }
+        let full = self.newest_full(record)?;
+        self.damaged
+            .get(&(full.collection.as_str(), full.path.full.as_str()))
+            .copied()
+    }
+
     /// Returns whether a full replaces a schedule's incrementals because their chain has ended.
     pub(crate) fn is_followed(&self, record: &ScheduleRecord) -> bool {
         let full = record.partner.and_then(|id| self.ledger.schedule(id));
@@ -126,15 +148,16 @@ impl<'a> ChainEnds<'a> {
     }
 
     /// Returns the newest full of a schedule's source in its collection, ignoring fulls that were
-    /// not meant to start a chain.
-    fn newest_full(&self, record: &ScheduleRecord) -> Option<&'a LayerRecord> {
+    /// not meant to start a chain, unless the schedule takes only such fulls.
+    pub(crate) fn newest_full(&self, record: &ScheduleRecord) -> Option<&'a LayerRecord> {
         let template = &record.template;
         let layers = self.ledger.catalogue().of_collection(&template.collection);
+        let takes_only_fulls = record.partner.is_none() && !has_recovery_point(record);
         let mut newest_first = layers.rev();
         newest_first.find(|layer| {
             layer.source == template.source
                 && layer.path.incremental.is_none()
-                && !is_alone(self.ledger, layer)
+                && (takes_only_fulls || !is_alone(self.ledger, layer))
         })
     }
 
@@ -193,15 +216,16 @@ impl<'a> ChainEnds<'a> {
         })
     }
 
-    /// Returns when a schedule with a recovery point starts another chain. Returns `None` if nothing
+    /// Returns when a schedule with a recovery point, or with damage, starts another chain. Returns `None` if nothing
     /// is gained by haste: the source can have no chain, or somebody has cancelled the last full.
     fn time_renewal(&self, full: &ScheduleRecord, now: Timestamp) -> Option<Timestamp> {
         let last = full.last.as_ref().and_then(|last| last.job);
         let last = last.and_then(|job| self.ledger.job(job));
-        let is_urgent = has_recovery_point(full)
+        let lacks_log = has_recovery_point(full)
             && self
                 .newest_full(full)
-                .is_none_or(|layer| layer.keeps_history)
+                .is_none_or(|layer| layer.keeps_history);
+        let is_urgent = (lacks_log || self.find_damage(full).is_some())
             && last.is_none_or(|job| job.state() != JobState::Canceled);
         if !is_urgent {
             return None;

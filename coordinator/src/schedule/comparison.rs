@@ -7,7 +7,7 @@ use holdfast_types::{Fault, Keep, Locality, OnFailure, OnPrevious, ScheduleId, S
 use std::collections::BTreeMap;
 
 use super::create::word;
-use super::keys::open_keys;
+use super::keys::{inherit_keys, open_keys};
 use super::pace::{FullsOption, Pace, read_zone};
 use super::retention::{RetentionRequest, read_retention};
 use super::view::views_of;
@@ -17,8 +17,9 @@ use crate::location::{Collection, show_stores};
 
 pub(crate) async fn compare(
     core: &Core,
-    request: v1::CreateScheduleRequest,
+    mut request: v1::CreateScheduleRequest,
 ) -> Result<v1::Comparison, Fault> {
+    inherit_keys(core, &mut request)?;
     let ids: Vec<ScheduleId> = core.replica.read(|ledger| {
         let of_source = ledger
             .schedules()

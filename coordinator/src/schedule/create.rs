@@ -8,6 +8,7 @@ use holdfast_types::{
     NewSchedule, ScheduleId, ScheduledLayer, Timestamp,
 };
 
+use super::keys::inherit_keys;
 use super::pace::{FullsOption, Pace, read_zone};
 use super::retention::{RetentionRequest, set_rules};
 use super::view::views_of;
@@ -262,10 +263,11 @@ pub(crate) fn read_keep(
 /// Builds the backup template from the request.
 async fn template(
     core: &Core,
-    request: v1::CreateScheduleRequest,
+    mut request: v1::CreateScheduleRequest,
     ignores_existing: bool,
 ) -> Result<BackupTemplate, Fault> {
     submit::catch_up(core).await?;
+    inherit_keys(core, &mut request)?;
     let backup = v1::SubmitBackupRequest {
         source: request.source,
         target: request.target,

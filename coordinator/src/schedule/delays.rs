@@ -31,7 +31,7 @@ impl EarlierPair {
     }
 
     /// Lists the settings of the changed pair that wait for an event. If a follower waits for a
-    /// backup, starts an incremental.
+    /// backup, starts an incremental. After a move to another collection, starts a full.
     pub(super) async fn start_changes(
         &self,
         core: &Core,
@@ -53,9 +53,10 @@ impl EarlierPair {
             self.has_recovery_point && !has_follower
         };
         let mut waiting: BTreeMap<Event, Vec<String>> = BTreeMap::new();
-        let mut needs_incremental = false;
+        let (mut needs_incremental, mut has_moved) = (false, false);
         for difference in settings.compare_with(self.settings.as_ref()).differences {
             let name = difference.setting;
+            has_moved |= name == "into" && self.settings.is_some();
             let event = match find_timing(&name) {
                 None | Some(Timing::AtOnce) => continue,
                 Some(Timing::Follower) if is_follower_current => continue,
@@ -71,13 +72,18 @@ impl EarlierPair {
             };
             waiting.entry(event).or_default().push(name);
         }
-        let is_started = needs_incremental && start_incremental(core, pair).await;
+        let starts_full = has_moved && full.is_active() && run_now(core, full).await;
+        let is_started = starts_full || needs_incremental && start_incremental(core, pair).await;
         waiting
             .into_iter()
             .filter_map(|(event, settings)| {
                 Some(v1::DelayedChange {
                     settings,
-                    started: is_started && matches!(event, Event::Backup | Event::Expiry),
+                    started: match event {
+                        Event::Backup | Event::Expiry => is_started,
+                        Event::FullBackup => starts_full,
+                        Event::RestoreTest => false,
+                    },
                     ..find_next(event, pair)?
                 })
             })
@@ -91,12 +97,13 @@ fn read_settings(core: &Core, pair: &[v1::Schedule]) -> Option<Settings> {
 
 /// Returns whether the pair now takes an incremental. A full is too expensive to start unasked.
 async fn start_incremental(core: &Core, pair: &[v1::Schedule]) -> bool {
-    let schedule = schedule_to_run(pair);
-    let Some(schedule) =
-        schedule.filter(|schedule| schedule.layer() == ScheduledLayer::Incremental)
-    else {
-        return false;
-    };
+    match schedule_to_run(pair) {
+        Some(next) if next.layer() == ScheduledLayer::Incremental => run_now(core, next).await,
+        _ => false,
+    }
+}
+
+async fn run_now(core: &Core, schedule: &v1::Schedule) -> bool {
     let action = Action::ControlSchedule {
         schedule: ScheduleId(schedule.id),
         verb: ScheduleVerb::RunNow,

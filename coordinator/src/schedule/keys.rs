@@ -7,6 +7,7 @@ use holdfast_types::{Fault, ScheduleKeys, SourceName};
 
 use crate::core::Core;
 use crate::encryption::{open_schedule_keys, read_ring};
+use crate::location::Collection;
 
 /// Returns the schedule's former keys, in the record's order.
 pub(crate) fn former_rings(core: &Core, record: &ScheduleRecord) -> Result<Vec<KeyRing>, Fault> {
@@ -40,6 +41,28 @@ pub(crate) fn list_source_rings(core: &Core, source: &SourceName) -> Result<Vec<
         .iter()
         .map(|keys| read_ring(open_keys(core, Some(keys))?));
     rings.collect()
+}
+
+/// Gives a request without keys those of another schedule of its source, so that no backup of an encrypted source
+/// lies in the clear.
+pub(super) fn inherit_keys(
+    core: &Core,
+    request: &mut v1::CreateScheduleRequest,
+) -> Result<(), Fault> {
+    if request.encryption.is_some() {
+        return Ok(());
+    }
+    let collection = Collection::to_write(core, &request.into, &request.more_into)?.to_string();
+    let keys = core.replica.read(|ledger| {
+        let mut others = ledger.schedules().filter(|other| {
+            other.template.source.as_str() == request.source
+                && other.label != request.label
+                && other.template.collection != collection
+        });
+        others.find_map(|other| other.template.keys.clone())
+    });
+    request.encryption = open_keys(core, keys.as_ref())?;
+    Ok(())
 }
 
 /// Decrypts a schedule's keys for use in a request.

@@ -17,8 +17,8 @@
 use holdfast_ledger::{HoldRecord, Job, LayerRecord, Ledger, ScheduleRecord, layer_for_follower};
 use holdfast_proto::v1::submit_backup_request::Layer;
 use holdfast_types::{
-    BackupSpec, ChainKey, Fault, Hlc, HoldUse, JobId, JobSpec, JobState, NextFull, RequestKey,
-    ScheduledLayer,
+    BackupSpec, ChainKey, Fault, Hlc, HoldUse, JobId, JobSpec, JobState, Millis, NextFull,
+    RequestKey, ScheduledLayer,
 };
 use std::time::Duration;
 
@@ -33,6 +33,8 @@ use crate::submit::propose;
 const NEXT_FULL_LEVEL: u32 = 3;
 /// How long a full waits for the last incremental to be submitted.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// How much of that goes to a follower that fails. After an outage, it is back a little later than the full.
+const FOLLOWER_PATIENCE: Millis = Millis(15_000);
 /// The interval between checks whether another incremental has ended.
 const INCREMENTAL_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -40,7 +42,8 @@ const INCREMENTAL_POLL_INTERVAL: Duration = Duration::from_millis(500);
 enum ClosingStep {
     /// Do nothing, because no instant is lost or none can be saved.
     Nothing,
-    /// Wait for a running incremental that ends too early, because only one may run at a time.
+    /// Wait for a running incremental that ends too early, because only one may run at a time, or for
+    /// the chain's follower.
     Wait,
     /// Take one more incremental.
     Take(Box<LastIncremental>),
@@ -74,8 +77,13 @@ pub(crate) async fn take_last_incremental(core: &Core, full: JobId) -> Option<St
 }
 
 async fn take(core: &Core, full: JobId) -> Result<(), Fault> {
+    let began = core.env.clock.now();
     loop {
-        match core.replica.read(|ledger| next_step(ledger, full)) {
+        let awaits_follower = core.env.clock.now().since(began) < FOLLOWER_PATIENCE;
+        match core
+            .replica
+            .read(|ledger| next_step(ledger, full, awaits_follower))
+        {
             ClosingStep::Nothing => return Ok(()),
             ClosingStep::Wait => tokio::time::sleep(INCREMENTAL_POLL_INTERVAL).await,
             ClosingStep::Take(last) => {
@@ -113,7 +121,7 @@ impl LastIncremental {
     }
 }
 
-fn next_step(ledger: &Ledger, id: JobId) -> ClosingStep {
+fn next_step(ledger: &Ledger, id: JobId, awaits_follower: bool) -> ClosingStep {
     let Some(job) = ledger.job(id) else {
         return ClosingStep::Nothing;
     };
@@ -128,7 +136,11 @@ fn next_step(ledger: &Ledger, id: JobId) -> ClosingStep {
     if !starts_chain || job.state() != JobState::Running {
         return ClosingStep::Nothing;
     }
-    let follower = find_follower(ledger, spec);
+    let follower = match find_follower(ledger, spec) {
+        Some((job, follower)) if !has_error(job) => Some(follower),
+        Some(_) if awaits_follower => return ClosingStep::Wait,
+        _ => None,
+    };
     let (origin, key) = match (incrementals_of(ledger, spec), follower) {
         (Some(record), _) => (
             OptionSource::Schedule(Box::new(record.clone())),
@@ -175,8 +187,8 @@ fn next_step(ledger: &Ledger, id: JobId) -> ClosingStep {
     }))
 }
 
-/// Returns the follow job of the chain that precedes a full, if its log can reach that full.
-fn find_follower<'a>(ledger: &'a Ledger, full: &BackupSpec) -> Option<&'a BackupSpec> {
+/// Returns the running follow job of the chain that precedes a full, if its log may reach that full.
+fn find_follower<'a>(ledger: &'a Ledger, full: &BackupSpec) -> Option<(&'a Job, &'a BackupSpec)> {
     // Without a recovery point, a one-shot command exits after its full, and would leave the older
     // chain's hold behind.
     let goes_on = full.job_options.recovery_point.is_some();
@@ -184,13 +196,16 @@ fn find_follower<'a>(ledger: &'a Ledger, full: &BackupSpec) -> Option<&'a Backup
         return None;
     }
     let job = ledger.follower(former_hold(ledger, full)?.id)?;
-    let has_error = job
-        .followed()
-        .any(|(_, _, database)| database.error.is_some());
     match job.spec().as_ref() {
-        JobSpec::Follow(spec) if job.state() == JobState::Running && !has_error => Some(spec),
+        JobSpec::Follow(spec) if job.state() == JobState::Running => Some((job, spec)),
         _ => None,
     }
+}
+
+fn has_error(follower: &Job) -> bool {
+    follower
+        .followed()
+        .any(|(_, _, database)| database.error.is_some())
 }
 
 /// Returns the hold of the log-based chain that precedes a full.

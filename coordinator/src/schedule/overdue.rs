@@ -88,7 +88,7 @@ pub(super) fn is_made_up(ledger: &Ledger, record: &ScheduleRecord, now: Timestam
         && list_layers(ledger, record).any(is_later)
 }
 
-fn list_layers<'a>(
+pub(super) fn list_layers<'a>(
     ledger: &'a Ledger,
     record: &'a ScheduleRecord,
 ) -> impl Iterator<Item = &'a LayerRecord> {
@@ -134,16 +134,15 @@ fn since(
     now: Timestamp,
 ) -> Option<Timestamp> {
     let cron = Cron::read(&record.cron).ok()?;
+    // Runs from before the cadence was set are not expected, even if an older backup exists.
+    let began = record.cadence_since.unwrap_or(record.created_at);
     let since = match (newest, record.last_due) {
-        // Runs before the schedule's creation are not expected, even if an older backup exists.
-        (Some(newest), Some(_)) => cron.next_after(newest.max(record.created_at))?,
+        (Some(newest), Some(_)) => cron.next_after(newest.max(began))?,
         // No run is due while the schedule waits for its first full backup.
-        (Some(newest), None) => cron
-            .next_after(newest.max(record.created_at))
-            .max(record.next_run)?,
+        (Some(newest), None) => cron.next_after(newest.max(began)).max(record.next_run)?,
         // The first run has not happened yet.
         (None, None) => record.next_run?,
-        (None, Some(_)) => cron.next_after(record.created_at)?,
+        (None, Some(_)) => cron.next_after(began)?,
     };
     // A run in progress has until the next one is due.
     let until = if is_running {
@@ -199,6 +198,7 @@ mod tests {
             former_keys: Vec::new(),
             owner: holdfast_ledger::Principal::Anonymous,
             upgrade_since: None,
+            cadence_since: None,
         }
     }
 

@@ -8,7 +8,7 @@ use holdfast_types::{Age, Fault, OnPrevious, ScheduleId, ScheduledLayer, Timesta
 use std::cmp::Reverse;
 
 use super::chain_end::ChainEnds;
-use super::overdue::{is_made_up, newest, overdue_since};
+use super::overdue::{is_made_up, list_layers, newest, overdue_since};
 use crate::api::ViewContext;
 use crate::core::Core;
 use crate::jobs::copy::CopiedSchedule;
@@ -274,6 +274,10 @@ fn last_problems(ledger: &Ledger, record: &ScheduleRecord) -> String {
     let Some(job) = last.and_then(|job| ledger.job(job)) else {
         return String::new();
     };
+    // The problems of a later backup of the same objects, if it has any, are reported with its source.
+    if list_layers(ledger, record).any(|layer| layer.job > job.id()) {
+        return String::new();
+    }
     let problems = job.problems();
     match (problems.named.len(), problems.are_more) {
         (0, _) => String::new(),

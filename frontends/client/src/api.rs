@@ -15,7 +15,7 @@ macro_rules! declare_api {
         required { $(
             $(#[$call_doc:meta])*
             $call:ident($call_request:ident) -> $call_response:ident:
-                $call_kind:ident, $call_limit:ident $(, needs calendars if $test:ident)?;
+                $call_kind:ident, $call_limit:ident;
         )* }
         added { $(
             $(#[$added_doc:meta])*

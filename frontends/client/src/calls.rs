@@ -28,8 +28,7 @@ macro_rules! control_calls {
                 /// Starts a verification.
                 submit_verify(SubmitVerifyRequest) -> SubmitJobResponse: Submission, long;
                 /// Returns the expired chains of a collection, and starts the job that removes them.
-                expire_backups(ExpireBackupsRequest) -> ExpireBackupsResponse: Submission, long,
-                    needs calendars if expiry_uses_calendar;
+                expire_backups(ExpireBackupsRequest) -> ExpireBackupsResponse: Submission, long;
                 /// Lists jobs: unfinished ones first, then newest first.
                 list_jobs(ListJobsRequest) -> ListJobsResponse: Read, short;
                 /// Pauses, resumes or cancels a job.
@@ -57,11 +56,9 @@ macro_rules! control_calls {
                 /// Drops a chain's hold. [`ControlApi::cluster_status`] lists the holds.
                 drop_hold(DropHoldRequest) -> DropHoldResponse: Change, short;
                 /// Creates a backup schedule, or a pair of schedules.
-                create_schedule(CreateScheduleRequest) -> CreateScheduleResponse: Change, long,
-                    needs calendars if schedule_uses_calendar;
+                create_schedule(CreateScheduleRequest) -> CreateScheduleResponse: Change, long;
                 /// Changes a schedule, including the settings that it shares with its pair.
-                alter_schedule(AlterScheduleRequest) -> ListSchedulesResponse: Change, long,
-                    needs calendars if change_uses_calendar;
+                alter_schedule(AlterScheduleRequest) -> ListSchedulesResponse: Change, long;
                 /// Pauses, resumes, runs or drops a schedule.
                 control_schedule(ControlScheduleRequest) -> ControlScheduleResponse: Change, short;
                 /// Lists the chains of a collection.

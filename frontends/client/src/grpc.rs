@@ -1,6 +1,5 @@
 //! The gRPC client.
 
-use crate::retention::check_calendar_and_copies;
 use async_trait::async_trait;
 use holdfast_env::Env;
 use holdfast_proto::v1;
@@ -52,21 +51,6 @@ impl GrpcClient {
     }
 }
 
-fn expiry_uses_calendar(request: &v1::ExpireBackupsRequest) -> bool {
-    request.keep_calendar.is_some()
-}
-
-fn schedule_uses_calendar(request: &v1::CreateScheduleRequest) -> bool {
-    request.keep_calendar.is_some()
-        || request.default_retention.is_some()
-        || request.copy.is_some()
-        || !request.time_zone.is_empty()
-}
-
-fn change_uses_calendar(request: &v1::AlterScheduleRequest) -> bool {
-    request.keep_calendar.is_some() || request.copy.is_some() || request.time_zone.is_some()
-}
-
 /// Makes one unary call: `call!(client, kind, time limit, method, request)`.
 macro_rules! call {
     ($client:ident, Submission, $limit:ident, $method:ident, $request:ident) => {{
@@ -102,7 +86,7 @@ macro_rules! implement_client {
         required { $(
             $(#[$call_doc:meta])*
             $call:ident($call_request:ident) -> $call_response:ident:
-                $call_kind:ident, $call_limit:ident $(, needs calendars if $test:ident)?;
+                $call_kind:ident, $call_limit:ident;
         )* }
         added { $(
             $(#[$added_doc:meta])*
@@ -130,9 +114,6 @@ macro_rules! implement_client {
                 &self,
                 request: v1::$call_request,
             ) -> Result<v1::$call_response, Fault> {
-                $(if $test(&request) {
-                    check_calendar_and_copies(self).await?;
-                })?
                 call!(self, $call_kind, $call_limit, $call, request)
             })*
 

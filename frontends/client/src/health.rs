@@ -222,8 +222,13 @@ impl Health {
             self.check_holds(&mut found);
             self.check_channels(&mut found);
             self.check_clocks(&mut found);
-            // This comes last, because it reports what no other check has.
+            // This comes late, because it reports what no other check has.
             self.check_databases(&mut found);
+            // These do not put production at risk by themselves, and so follow the others of their level.
+            for schedule in &self.schedules {
+                copy::report(schedule, &mut found);
+                restore_test::report(schedule, &mut found);
+            }
         }
         found
     }
@@ -246,7 +251,7 @@ impl Health {
                     found.critical(
                         format!("the newest backup of {part_name} is damaged"),
                         format!(
-                            "holdfast job show {}; then take a new full backup",
+                            "holdfast job show {}; a new full backup mends that, and a schedule takes it by itself",
                             part.damaged_job
                         ),
                     );
@@ -315,10 +320,21 @@ impl Health {
         let standbys = crate::standbys::list_standbys(self.jobs.as_deref().unwrap_or_default());
         (tests.any(|test| test.into_source == source)
             || standbys.iter().any(|(job, _)| job.source == source))
+            && !self.has_promoted(source)
             && self
                 .schedules
                 .iter()
                 .all(|schedule| schedule.source != source)
+    }
+
+    /// Returns whether a standby on a source has become a live database.
+    fn has_promoted(&self, source: &str) -> bool {
+        let mut jobs = self.jobs.iter().flatten();
+        jobs.any(|job| {
+            job.source == source
+                && crate::standbys::is_promotion(job)
+                && job.is_in(JobState::Succeeded)
+        })
     }
 
     /// Returns the remedy for a source that has no backup yet.
@@ -338,6 +354,9 @@ impl Health {
                 "the first backup is due at {}; to take the backup now: holdfast schedule run {}",
                 schedule.next_run, schedule.id
             ),
+            None if self.has_promoted(source) => format!(
+                "its promoted database takes writes now: holdfast schedule add {source} INTO URI --recurring @hourly --recovery-point 10s"
+            ),
             None => format!(
                 "holdfast schedule add {source} INTO URI --recurring @daily; if the source \
                  needs no backup: holdfast source remove {source}"
@@ -354,8 +373,6 @@ impl Health {
     fn check_schedules(&self, found: &mut Problems) {
         for schedule in &self.schedules {
             self.check_losses(schedule, found);
-            restore_test::report(schedule, found);
-            copy::report(schedule, found);
             let id = schedule.id;
             let name = format!("schedule {id} ({})", schedule.label);
             let state = match schedule.state_cause() {

@@ -1,9 +1,6 @@
 //! Retention rules as clients see them.
 
 use holdfast_proto::v1;
-use holdfast_types::Fault;
-
-use crate::api::ControlApi;
 
 /// Describes how long backups are kept, such as `30d and 12 monthly`.
 #[must_use]
@@ -54,27 +51,4 @@ pub fn describe_copy(copy: &v1::ScheduleCopy) -> String {
         text += &format!(": {}", copy.error);
     }
     text
-}
-
-/// Fails if a coordinator would ignore those fields of a request, and so remove too much.
-pub(crate) async fn check_calendar_and_copies(api: &dyn ControlApi) -> Result<(), Fault> {
-    let is_older = |coordinator: &&v1::Coordinator| {
-        coordinator.version.is_empty() || coordinator.version.starts_with("0.2.")
-    };
-    let status = api.cluster_status().await?;
-    match status
-        .coordinators
-        .iter()
-        .filter(|coordinator| coordinator.silent_since.is_empty())
-        .find(is_older)
-    {
-        None => Ok(()),
-        Some(older) => {
-            let message = format!(
-                "coordinator {} runs a release without time zones, copies and retention by the calendar",
-                older.node
-            );
-            Err(Fault::unsupported(message).hint("upgrade all coordinators first"))
-        }
-    }
 }

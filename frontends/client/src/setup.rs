@@ -26,6 +26,9 @@ pub const RESTORE_TEST: &str = "@weekly";
 /// The name that accepts a publication, which can make a migration fail.
 const PUBLICATION: &str = "publication";
 
+/// The name that accepts backups without the jobs of pg_cron.
+const CRON_JOBS: &str = "cron-jobs";
+
 /// The name that accepts a server whose slots may keep any amount of WAL.
 pub const UNLIMITED_WAL: &str = "unlimited-wal";
 /// Beyond that age, a full of each of this many months stays.
@@ -123,6 +126,10 @@ impl Protection {
         }
     }
 
+    fn accepts(&self, shortfall: &str) -> bool {
+        self.accept.iter().any(|name| name == shortfall)
+    }
+
     /// Returns the request for its schedule, without keys. Repeating it creates nothing.
     #[must_use]
     pub fn request(&self, into: &str) -> v1::CreateScheduleRequest {
@@ -139,8 +146,11 @@ impl Protection {
             Some(time) => vec![option("recovery_point", time), option("compact", "true")],
             None => vec![option("no_chain", "true")],
         };
-        if self.accept.iter().any(|name| name == PUBLICATION) {
+        if self.accepts(PUBLICATION) {
             given.push(option(PUBLICATION, "true"));
+        }
+        if self.accepts(CRON_JOBS) {
+            given.push(option("exclude_table_data", "cron.*"));
         }
         if let Some(limit) = self.restore_test_limit_mib {
             given.push(option("prove_limit_mib", &limit.to_string()));
@@ -264,6 +274,7 @@ impl Protection {
                 match lack.need {
                     Need::FollowedTable => review.weak_tables.push(lack),
                     Need::Log if self.recovery_point.is_none() => {}
+                    Need::CronJobs if self.accepts(CRON_JOBS) => {}
                     // The right to create databases.
                     Need::RestoreTest if !self.tests_itself() => {
                         review.advice.push(Lack {
@@ -298,7 +309,7 @@ impl Protection {
     }
 
     fn needs_slot_limit(&self) -> bool {
-        self.recovery_point.is_some() && self.accept.iter().all(|name| name != UNLIMITED_WAL)
+        self.recovery_point.is_some() && !self.accepts(UNLIMITED_WAL)
     }
 
     fn covers(&self, database: &str) -> bool {

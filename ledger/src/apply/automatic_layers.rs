@@ -3,7 +3,8 @@
 use holdfast_types::{BackupSpec, JobKind, JobState, LogGap, LogReport, Millis, Timestamp};
 
 use super::Apply;
-use crate::command::{CLOCK_TOLERANCE, WRONG_CLOCK_LEVEL};
+use crate::command::{CLOCK_TOLERANCE, WATCH_LEVEL, WRONG_CLOCK_LEVEL};
+use crate::follow::FollowBody;
 use crate::job::Job;
 
 /// The wait after an automatic incremental. It doubles with each one that closely follows another,
@@ -34,20 +35,24 @@ impl Apply<'_> {
         }
     }
 
-    /// Returns whether it is too soon after `last`, which closely followed `in_a_row` others.
-    pub(super) fn backs_off(&self, last: &Job, in_a_row: u32, report: &LogReport) -> bool {
+    /// Returns whether it is too soon after `last`, a follower's last incremental.
+    pub(super) fn backs_off(&self, last: &Job, follower: &FollowBody, report: &LogReport) -> bool {
         let Some(finished) = last.finished_at else {
             return true;
         };
-        let mut backoff = backoff_after(last, in_a_row);
+        let mut backoff = backoff_after(last, follower.layers_in_a_row);
         if self.ledger.command_level() >= WRONG_CLOCK_LEVEL {
             if finished.since(self.at) > CLOCK_TOLERANCE {
                 return false;
             }
-            let lacks_database = report.gaps.iter().any(LogGap::is_new_database);
-            let is_urgent = (report.error.is_some() || lacks_database)
+            let attempts = if self.ledger.command_level() >= WATCH_LEVEL {
+                follower.urgent_in_a_row
+            } else {
+                follower.layers_in_a_row
+            };
+            let is_urgent = is_urgent(report)
                 && last.state != JobState::Canceled
-                && (in_a_row < MAX_URGENT_ATTEMPTS || self.has_restored_since(last, finished));
+                && (attempts < MAX_URGENT_ATTEMPTS || self.has_restored_since(last, finished));
             if is_urgent {
                 backoff = backoff.min(URGENT_BACKOFF);
             }
@@ -63,6 +68,11 @@ impl Apply<'_> {
                 && job.spec.source() == backup.spec.source()
         })
     }
+}
+
+/// Returns whether a report says that a database's log is not collected at all.
+pub(super) fn is_urgent(report: &LogReport) -> bool {
+    report.error.is_some() || report.gaps.iter().any(LogGap::is_new_database)
 }
 
 /// Returns the wait after an automatic incremental that closely followed `in_a_row` others.

@@ -15,6 +15,8 @@ use holdfast_types::{
 };
 
 use super::Apply;
+use super::automatic_layers::is_urgent;
+use crate::command::WATCH_LEVEL;
 use crate::follow::{FollowedDatabase, layer_for_follower};
 use crate::hold::ChainHold;
 use crate::job::Job;
@@ -166,7 +168,7 @@ impl Apply<'_> {
             }
         }
         if let Some(spec) = self.due_layer(task.job, &report) {
-            self.start_layer(task.job, spec);
+            self.start_layer(task.job, spec, is_urgent(&report));
         }
         Ok(())
     }
@@ -181,7 +183,7 @@ impl Apply<'_> {
         }
         let body = job.follow()?;
         if let Some(last) = body.last_layer.and_then(|id| self.ledger.jobs.get(&id))
-            && self.backs_off(last, body.layers_in_a_row, report)
+            && self.backs_off(last, body, report)
         {
             return None;
         }
@@ -193,7 +195,7 @@ impl Apply<'_> {
 
     /// Submits an incremental for a follower. If another backup is writing to the chain, the
     /// submission is refused, and a later report repeats it.
-    fn start_layer(&mut self, follower: JobId, spec: BackupSpec) {
+    fn start_layer(&mut self, follower: JobId, spec: BackupSpec, is_urgent: bool) {
         let id = self.new_job_id();
         if (self.submit_job(id, HoldId(id.0), &JobSpec::Backup(spec), None)).is_err() {
             return;
@@ -202,12 +204,19 @@ impl Apply<'_> {
         let last = jobs.get(&follower).and_then(|job| job.follow()?.last_layer);
         let finished = last.and_then(|last| jobs.get(&last)?.finished_at);
         let is_in_a_row = finished.is_some_and(|finished| self.at.since(finished) < CALM);
+        let counts_as_urgent =
+            is_urgent && is_in_a_row && self.ledger.command_level() >= WATCH_LEVEL;
         let Some(job) = self.existing_job(follower) else {
             return;
         };
         let owner = job.owner.clone();
         if let Some(body) = job.follow_mut() {
             body.last_layer = Some(id);
+            body.urgent_in_a_row = if counts_as_urgent {
+                body.urgent_in_a_row.saturating_add(1)
+            } else {
+                0
+            };
             body.layers_in_a_row = if is_in_a_row {
                 body.layers_in_a_row.saturating_add(1)
             } else {

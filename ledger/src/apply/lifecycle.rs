@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use holdfast_types::{
-    Epoch, EventOutcome, Fault, IllegalTransition, JobEvent, JobId, JobKind, JobSpec, JobState,
-    Phase, TableName, Target, fail_point,
+    Epoch, EventOutcome, Fault, FaultKind, IllegalTransition, JobEvent, JobId, JobKind, JobSpec,
+    JobState, Phase, TableName, Target, fail_point,
 };
 
 use super::Apply;
+use crate::command::WATCH_LEVEL;
 use crate::job::FailureReason;
 use crate::job_body::JobBody;
 use crate::member_state::MemberState;
@@ -192,8 +193,10 @@ impl Apply<'_> {
     }
 
     /// Starts reverting a job, and discards its remaining work. A restore reverts on every member
-    /// whose plan task was ever leased, because planning creates the tables.
+    /// whose plan task was ever leased, because planning creates the tables, unless that task never got
+    /// into its server.
     pub(super) fn begin_reverting(&mut self, id: JobId) {
+        let judges_plans = self.ledger.command_level() >= WATCH_LEVEL;
         let Some(job) = self.existing_job(id) else {
             return;
         };
@@ -201,9 +204,14 @@ impl Apply<'_> {
             return;
         }
         let members: Vec<_> = if job.kind() == JobKind::Restore {
+            let errors = job.errors.iter().map(|error| &error.fault);
+            let was_shut_out = judges_plans
+                && job.errors_total == job.errors.len() as u64
+                && errors.chain(job.fault()).all(keeps_out);
             let plans = job.tasks.plans.steps.iter();
             plans
                 .filter(|step| step.work.epoch != Epoch::ZERO)
+                .filter(|step| !was_shut_out || step.work.epoch != Epoch(step.work.attempts.into()))
                 .map(|step| step.member)
                 .collect()
         } else {
@@ -352,4 +360,10 @@ fn explain(id: JobId, illegal: IllegalTransition) -> Fault {
         _ => return fault,
     };
     fault.hint(hint)
+}
+
+/// Returns whether an error says that a server has given no session.
+fn keeps_out(fault: &Fault) -> bool {
+    let kind = fault.kind.as_deref();
+    kind.is_some_and(|kind| *kind == FaultKind::Unreachable || kind.is_refused_login())
 }

@@ -9,6 +9,7 @@ use holdfast_types::{
 };
 
 use super::Apply;
+use crate::command::WATCH_LEVEL;
 use crate::outcome::Outcome;
 use crate::schedule::{LastRun, MAX_FORMER_KEYS, ScheduleRecord};
 
@@ -63,6 +64,7 @@ impl Apply<'_> {
             former_keys: Vec::new(),
             owner: self.caller.clone(),
             upgrade_since: None,
+            cadence_since: None,
         };
         if let Some((id, cron)) = &new.incremental {
             check_cron(cron)?;
@@ -89,6 +91,7 @@ impl Apply<'_> {
             paused: false,
             waits_for_full: true,
             upgrade_since: None,
+            cadence_since: None,
             next_run: None,
             last_due: None,
             last: None,
@@ -230,9 +233,10 @@ impl Apply<'_> {
         // All checks have passed, so apply the changes.
         self.pair_as(full, change.pairing.as_ref())?;
         let (_, incremental) = self.pair_of(full)?;
+        let now = (self.ledger.command_level() >= WATCH_LEVEL).then_some(self.at);
         let record = self.schedule_mut(full)?;
         let before = Arc::clone(&record.template);
-        alter(record, change, change.full.as_ref());
+        alter(record, change, change.full.as_ref(), now);
         if let Some(on_previous) = change.on_previous {
             record.on_previous = on_previous;
         }
@@ -242,7 +246,7 @@ impl Apply<'_> {
             let record = self.schedule_mut(incremental)?;
             let moves = (change.collection.as_ref())
                 .is_some_and(|(collection, _)| *collection != record.template.collection);
-            alter(record, change, change.incremental.as_ref());
+            alter(record, change, change.incremental.as_ref(), now);
             if moves {
                 record.wait_for_full();
                 // No chain in the new collection uses the former keys.
@@ -430,7 +434,17 @@ impl Apply<'_> {
 }
 
 /// Applies the changes that a pair shares, and this schedule's own cadence.
-fn alter(record: &mut ScheduleRecord, change: &ScheduleChange, cadence: Option<&Cadence>) {
+fn alter(
+    record: &mut ScheduleRecord,
+    change: &ScheduleChange,
+    cadence: Option<&Cadence>,
+    now: Option<Timestamp>,
+) {
+    let moves = (change.collection.as_ref())
+        .is_some_and(|(collection, _)| *collection != record.template.collection);
+    if moves || cadence.is_some_and(|cadence| cadence.cron != record.cron) {
+        record.cadence_since = now;
+    }
     if let Some(change) = &change.copy {
         Arc::make_mut(&mut record.template).copy = match change {
             CopyChange::Set(copy) => Some(Box::new(copy.clone())),

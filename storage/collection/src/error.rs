@@ -3,6 +3,7 @@
 use holdfast_http::aws::ExpiredToken;
 use holdfast_types::{Cause, ErrorCode, Fault, Party};
 use object_store::Error;
+use std::error::Error as _;
 use std::io;
 
 use crate::error_response::{ErrorResponse, ResponseClass};
@@ -42,9 +43,14 @@ pub(crate) fn fault(action: &str, place: &str, error: &Error) -> Fault {
             Some(io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
                 fault_of(action, place, ResponseClass::Full, "")
             }
-            Some(io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem) => {
+            Some(io::ErrorKind::PermissionDenied) => {
                 fault_of(action, place, ResponseClass::Denied, "")
             }
+            Some(io::ErrorKind::ReadOnlyFilesystem) => at(
+                ErrorCode::FailedPrecondition,
+                "the file system is read-only",
+            )
+            .hint("check the disk, which an I/O error may have made so, and mount it for writing"),
             Some(io::ErrorKind::NotFound) => at(ErrorCode::NotFound, "the object does not exist"),
             Some(io::ErrorKind::NotADirectory | io::ErrorKind::IsADirectory) => at(
                 ErrorCode::FailedPrecondition,
@@ -57,9 +63,20 @@ pub(crate) fn fault(action: &str, place: &str, error: &Error) -> Fault {
             }
             // Everything else may be transient: network errors, busy disks, server restarts and
             // session renewals.
-            _ => at(ErrorCode::Unavailable, &shortened(error.to_string())),
+            _ => at(ErrorCode::Unavailable, &describe_with_cause(error)),
         },
     }
+}
+
+/// Begins with an error's deepest cause, such as a certificate's issuer, if its own text lacks that.
+fn describe_with_cause(error: &Error) -> String {
+    let text = error.to_string();
+    let causes = std::iter::successors(error.source(), |&cause| cause.source());
+    let cause = causes.last().map(ToString::to_string);
+    shortened(match cause.filter(|cause| !text.contains(cause)) {
+        Some(cause) => format!("{cause}: {text}"),
+        None => text,
+    })
 }
 
 /// Builds the error for a classified response. `words` is the server's own text.

@@ -137,10 +137,23 @@ impl CollectionStore {
     /// Builds the error of a follower whose chain is gone.
     #[must_use]
     pub fn chain_gone_error(&self, full: &str) -> Fault {
-        let message = format!(
+        self.end_chain(format!(
             "the chain {full} was removed from {}, wholly or in part, so its log protects nothing",
             self.uri()
-        );
+        ))
+    }
+
+    /// Builds the error of a follower whose log has a hole.
+    #[must_use]
+    pub fn lost_log_error(&self, loss: &Fault) -> Fault {
+        self.end_chain(format!(
+            "{} has lost a part of the collected log, so no later commit can be restored: {}",
+            self.uri(),
+            loss.message
+        ))
+    }
+
+    fn end_chain(&self, message: String) -> Fault {
         let fault =
             Fault::new(ErrorCode::ChainRule, message).hint("a full backup starts a new chain");
         self.default_store().attribute_error(fault)

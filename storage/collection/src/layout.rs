@@ -12,6 +12,7 @@ use holdfast_types::{Digest, Hlc, JobId, LayerPath, Tier, full_subdir};
 use object_store::path::Path;
 
 use crate::names::{ascending, descending, is_full_subdir, is_incremental_component};
+use crate::uri::CollectionUri;
 
 /// The commit point of a layer.
 pub(crate) const MANIFEST: &str = "MANIFEST";
@@ -57,6 +58,8 @@ pub(crate) const UNDOS: &str = "metadata/undos";
 pub(crate) const MOVES: &str = "metadata/moves";
 /// The directory of the records of restore tests.
 pub(crate) const RESTORE_TESTS: &str = "metadata/restore-tests";
+/// The directory of the records of how a collection's sources were protected.
+pub(crate) const PROTECTION: &str = "metadata/protection";
 /// The name suffix of a full's index entry.
 const FULL: &str = "full";
 /// The name suffix of an encrypted full's index entry.
@@ -197,6 +200,12 @@ pub(crate) fn lacking_of(full: &str) -> Path {
 /// Returns the directory of one chain's index entries.
 pub(crate) fn index_of(full: &str) -> Path {
     Path::from(format!("{INDEX}/{}", full.replace('/', "")))
+}
+
+/// Returns the key of the record that a store has received a copy.
+pub(crate) fn target(store: &CollectionUri) -> Path {
+    let address = Digest::of(store.to_string().as_bytes());
+    Path::from(TARGETS).join(address.to_string())
 }
 
 /// Returns the key of an expired chain's mark.

@@ -45,6 +45,7 @@ mod pins;
 mod placement;
 mod presence;
 mod probe;
+mod protection_records;
 mod provider;
 mod rate_limits;
 mod residency;
@@ -81,6 +82,9 @@ pub use open_calls::{OpenCall, OpenCalls, StoreWait};
 pub use options::{LimitKind, StoreLimit, StoreOptions};
 pub use presence::Presence;
 pub use probe::ProbeReport;
+pub use protection_records::{
+    ProtectionEvent, ProtectionRecord, ProtectionRecordName, RecordedPromise, RecordedRead,
+};
 pub use provider::{StoreProvider, SystemStores};
 pub use residency::{Amount, ResidencyReport, StoreHoldings};
 pub use scope::{LayerScope, ScopeItem};

@@ -12,6 +12,7 @@
 //! coordinator heard of it. It is written after the objects that it names.
 
 mod check;
+mod losses;
 mod packs;
 mod point_names;
 mod quiet;

@@ -1,7 +1,9 @@
 //! What differs between two providers, and must not change what a role can do.
 
 use holdfast_postgres_testing::{Options, PASSWORD, Provider, Release, Server, run_psql};
-use holdfast_tests::{Output, TestDirectory, assert_ends, type_line};
+use holdfast_tests::{Output, ShopServer, TestDirectory, assert_ends, type_line};
+
+use crate::protect::Machine;
 
 /// A backup of the database that a provider hands out.
 struct ProviderBackup {
@@ -142,4 +144,59 @@ fn cloud_sql_accepts_the_advised_grant() {
     assert!(refused.stderr.contains(grant), "{}", refused.stderr);
     run_psql(&address, grant).expect("the admin may follow the advice");
     backup.run(&line).assert_ok();
+}
+
+#[test]
+fn a_server_with_no_database_but_defaultdb_takes_every_kind_of_restore() {
+    let backup = ProviderBackup::take(
+        Provider::DigitalOcean,
+        "CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1)",
+    );
+    let target = Server::at_provider(Provider::Aiven);
+    let run = |command: &str, database: &str, options: &str| {
+        let address = target.dsn(database);
+        backup
+            .run(&format!(
+                "{command} ./c --to '{address}' --no-owner --no-grants {options}"
+            ))
+            .assert_ok();
+    };
+    let count = |database| target.psql(database, "SELECT count(*) FROM orders");
+    let databases = || {
+        target.psql("defaultdb", "SELECT string_agg(datname, ' ' ORDER BY datname) FROM pg_database WHERE NOT datistemplate")
+    };
+
+    run("restore", "defaultdb", "");
+    assert_eq!(
+        (count("defaultdb"), databases()),
+        ("1".to_owned(), "_aiven defaultdb".to_owned())
+    );
+    target.psql("defaultdb", "DELETE FROM orders");
+    run("restore", "defaultdb", "--replace");
+    assert_eq!(count("defaultdb"), "1");
+    run("restore", "second", "");
+    run("restore", "defaultdb", "--new-db-name third");
+    assert_eq!([count("second"), count("third")], ["1", "1"]);
+}
+
+#[test]
+fn a_target_that_refuses_the_login_leaves_nothing_to_roll_back() {
+    let shop = ShopServer::new(
+        "CREATE TABLE orders (id int PRIMARY KEY); CREATE ROLE staging LOGIN CREATEDB",
+    );
+    let home = TestDirectory::create();
+    let collection = home.path("shop");
+    let machine = Machine::new(&home, &collection);
+    machine.protect_quickly(&shop.server, "");
+    machine
+        .types(&format!(
+            "holdfast source add spare {}",
+            shop.server.dsn_as("staging", "postgres")
+        ))
+        .assert_ok();
+    shop.sql("ALTER ROLE staging NOLOGIN");
+    let restore = "holdfast restore shop --database shop --new-db-name copy --into-source spare --no-owner --no-grants";
+    machine.expect(restore, 1, "not permitted to log in");
+    let jobs = machine.types("holdfast job list --all").stdout;
+    assert!(!jobs.contains("revert"), "{jobs}");
 }

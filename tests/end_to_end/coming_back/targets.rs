@@ -149,7 +149,7 @@ fn a_replacement_drops_only_a_masked_copy_and_spares_other_applications() {
 
     shop.sql("CREATE DATABASE billing OWNER stage");
     shop.server
-        .psql("billing", "CREATE TABLE invoices (id int)");
+        .psql("billing", "CREATE TABLE invoices AS SELECT 1 AS id");
     let databases = list_databases(&shop);
     let accept = "--accept other-application:billing";
     for option in ["--dry-run", ""] {

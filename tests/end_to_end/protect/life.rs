@@ -266,13 +266,8 @@ fn a_second_run_renews_the_password_and_changes_the_running_follower() {
             machine.protect(&server, options)
         )
     };
-    server.psql("shop", "CREATE EXTENSION pg_stat_statements");
     machine.expect(&protect("first", "--dry-run"), 0, "keep a second login");
-    machine.expect(
-        &protect("first", ""),
-        0,
-        "not tested: extension pg_stat_statements",
-    );
+    machine.expect(&protect("first", ""), 0, "shop is protected");
     let other = protect("first", "--name other --ignore-existing-backups");
     machine.expect(&other, 4, "a collection of its own");
     machine.expect(&protect("second", ""), 0, "nothing else was changed");

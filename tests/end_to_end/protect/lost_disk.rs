@@ -2,6 +2,7 @@
 
 use holdfast_tests::{ShopServer, TestDirectory, list_files, wait_until};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
+use std::time::Duration;
 
 use super::machine::Machine;
 
@@ -16,9 +17,7 @@ fn swap_disk(home: &TestDirectory) {
 
 /// Protects the shop, takes the disk away, and waits until that is reported.
 fn protect_and_unmount(home: &TestDirectory, machine: &Machine<'_>, shop: &ShopServer) {
-    let options = "--recovery-point 1s --prove never";
-    let line = machine.protect_at(&shop.server.dsn("shop"), options);
-    machine.expect(&line, 0, "shop is protected");
+    machine.protect_quickly(&shop.server, "");
     machine.types("holdfast point add before").assert_ok();
     swap_disk(home);
     shop.sql("INSERT INTO orders VALUES (1); INSERT INTO audit VALUES ('ordered')");
@@ -50,8 +49,7 @@ fn no_backup_goes_to_an_empty_mount_point_and_no_commit_is_lost() {
     });
     let manual = machine.types("holdfast backup shop INTO $C");
     assert!(manual.stderr.contains("is its disk mounted?"), "{manual:?}");
-    let mut strays = list_files(home.path("disk"));
-    strays.retain(|file| !file.to_string_lossy().contains("/metadata/"));
+    let strays = list_files(home.path("disk"));
     assert!(strays.is_empty(), "{strays:?}");
 
     swap_disk(&home);
@@ -64,6 +62,48 @@ fn no_backup_goes_to_an_empty_mount_point_and_no_commit_is_lost() {
     });
     let rows = "SELECT array_agg(id), (SELECT count(*) FROM audit) FROM orders";
     assert_eq!(shop.server.psql("copy", rows), "{1}|0");
+}
+
+#[test]
+fn jobs_that_lose_their_disk_midway_wait_for_it() {
+    let shop = ShopServer::new(&format!(
+        "{TABLES}; INSERT INTO orders SELECT generate_series(1, 50000)"
+    ));
+    let home = TestDirectory::create();
+    let collection = home.path("disk/shop");
+    let machine = Machine::new(&home, &collection);
+    machine.protect_quickly(&shop.server, "");
+    for job in [
+        "backup shop INTO $C",
+        "backup shop INTO $C --append",
+        "verify shop",
+        "restore shop --database shop --new-db-name copy",
+    ] {
+        let submitted = machine.types(&format!("holdfast {job} --detach"));
+        submitted.assert_ok();
+        let id = submitted.stdout.split_whitespace().nth(1).expect("a job");
+        let show = format!("holdfast job show {id} --json | grep -m1 '\"state\"'");
+        // Each absence meets the job in a later phase.
+        wait_until(job, || {
+            swap_disk(&home);
+            std::thread::sleep(Duration::from_millis(300));
+            let strays = list_files(home.path("disk"));
+            assert!(strays.is_empty(), "{job}: {strays:?}");
+            swap_disk(&home);
+            std::thread::sleep(Duration::from_millis(900));
+            let state = machine.types(&show).stdout.to_lowercase();
+            assert!(
+                !state.contains("fail") && !state.contains("revert"),
+                "{job}: {state}"
+            );
+            state.contains("succeeded")
+        });
+    }
+    assert_eq!(machine.list_chains().len(), 2);
+    assert_eq!(
+        shop.server.psql("copy", "SELECT count(*) FROM orders"),
+        "50000"
+    );
 }
 
 #[test]

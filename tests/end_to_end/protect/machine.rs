@@ -67,6 +67,27 @@ impl<'a> Machine<'a> {
         )
     }
 
+    /// Protects the database `shop` with a recovery point of a second, and without restore tests.
+    pub(crate) fn protect_quickly(&self, server: &Server, options: &str) {
+        let options = format!("--recovery-point 1s --prove never {options}");
+        self.expect(
+            &self.protect_at(&server.dsn("shop"), &options),
+            0,
+            "shop is protected",
+        );
+    }
+
+    /// Returns what the newest state answers to a query.
+    pub(crate) fn query_newest(&self, sql: &str) -> Output {
+        self.types(&format!(
+            "holdfast query shop \"{sql}\" --format csv | tail -n 1"
+        ))
+    }
+
+    pub(crate) fn wait_until_well(&self) {
+        wait_until("all is well", || self.types("holdfast health").code == 0);
+    }
+
     pub(crate) fn lose_power(&self) {
         // The process keeps its port until its last thread has ended.
         let running = "grep -sqv '^[0-9]* ([^)]*) Z' /proc/$(cat one/holdfast.pid)/task/*/stat";

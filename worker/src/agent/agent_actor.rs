@@ -33,6 +33,8 @@ pub(super) struct LeaderSession {
     pub(super) heartbeat: Duration,
     pub(super) last_sent: Option<Duration>,
     pub(super) last_heard: Duration,
+    /// Whether the leader can commit nothing, because its disk is full.
+    pub(super) is_full: bool,
 }
 
 /// A report that the leader has not acknowledged.
@@ -243,9 +245,15 @@ impl Agent {
         self.attend_lone_followers();
     }
 
+    /// Returns whether no leader would commit a report.
+    fn lacks_ledger(&self) -> bool {
+        self.session.as_ref().is_none_or(|session| session.is_full)
+    }
+
     fn attend_lone_followers(&mut self) {
+        let lacks_ledger = self.lacks_ledger();
         for held in self.held.values_mut() {
-            let is_alone = self.session.is_none() && held.outlasts_coordinators();
+            let is_alone = lacks_ledger && held.outlasts_coordinators();
             held.task.set_alone(is_alone);
             if is_alone {
                 held.waive_report();
@@ -491,11 +499,15 @@ impl Handler<SubmitReport> for Agent {
             held.queued = Some(pending);
             return;
         }
-        let wire = v1::TaskReport::from(&pending.report);
+        let lease = pending.report.lease;
         held.pending = Some(pending);
-        self.send(Body::Report(wire));
-        if self.session.is_none() {
+        if self.lacks_ledger() {
             self.attend_lone_followers();
+        }
+        // A waived report is not sent, because it would only fill the leader's queue.
+        if let Some(pending) = self.held.get(&lease).and_then(|held| held.pending.as_ref()) {
+            let wire = v1::TaskReport::from(&pending.report);
+            self.send(Body::Report(wire));
         }
     }
 }

@@ -37,6 +37,7 @@ impl Handler<SessionStart> for Agent {
             heartbeat,
             last_sent: None,
             last_heard: now,
+            is_full: false,
         });
         self.leases.welcomed(welcomed.hello_sent, lease_ttl);
         self.refresh_gate();
@@ -218,6 +219,7 @@ impl Agent {
         let now = self.now();
         if let Some(session) = &mut self.session {
             session.last_heard = now;
+            session.is_full = ack.disk_is_full;
         }
     }
 }

@@ -7,8 +7,8 @@ use holdfast_node::ClusterKey;
 use holdfast_proto::{Grant, Lease, LeaseReportBody, Work};
 use holdfast_source::{LoggedSource, Source};
 use holdfast_types::{
-    ChainKey, ErrorCode, Fault, JobSpec, KeyRange, MemberRecord, Party, RowSum, SealedBytes,
-    SourceKind, fail_point,
+    ChainKey, ErrorCode, Fault, KeyRange, MemberRecord, Party, RowSum, SealedBytes, SourceKind,
+    fail_point,
 };
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -257,11 +257,9 @@ impl TaskContext {
             .map_err(|fault| fault.context(format_args!("member {}", member.name)))
     }
 
-    /// Opens the job's collection for reading. It must exist.
+    /// Opens the job's collection.
     pub(crate) async fn collection(&self) -> Result<CollectionStore, Fault> {
-        let spec = &self.grant.spec;
-        let store = self.shared.open_existing(spec.collection(), spec.access());
-        self.framed(store.await?)
+        self.framed(self.shared.open_mounted(&self.grant.spec).await?)
     }
 
     /// Opens the job's collection for writing, at the store that takes a member's data.
@@ -272,16 +270,8 @@ impl TaskContext {
     }
 
     pub(crate) async fn open_for(&self, member: u32) -> Result<CollectionStore, Fault> {
-        let spec = &self.grant.spec;
         let place = &self.member(member)?.locality;
-        let opening = self
-            .shared
-            .open_collection(spec.collection(), spec.access());
-        let mut store = opening.await?;
-        // The server drops the WAL of whatever a follower has stored, on whichever disk.
-        if matches!(spec, JobSpec::Follow(_)) {
-            store = store.only_while_mounted();
-        }
+        let store = self.shared.open_mounted(&self.grant.spec).await?;
         self.framed(store.for_locality(place)?)
     }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use holdfast_collection::{ChainCopier, CollectionStore, LogScan, is_damage};
 use holdfast_proto::{SpanWork, Work};
 use holdfast_source::Notes;
-use holdfast_types::{ByteCount, CopySpec, ErrorCode, Fault, KeyRange, Party, RelationId};
+use holdfast_types::{ByteCount, CopySpec, ErrorCode, Fault, JobSpec, KeyRange, Party, RelationId};
 use parking_lot::Mutex;
 
 use super::backup::span::note;
@@ -37,14 +37,14 @@ struct Collections<'a> {
 
 impl<'a> Collections<'a> {
     async fn open(shared: &Core, spec: &'a CopySpec) -> Result<Self, Fault> {
-        let from = shared.open_existing(&spec.collection, &spec.access).await?;
+        let from = shared.open_mounted(&JobSpec::Copy(spec.clone())).await?;
         let first = u16::try_from(from.location().stores().len()).unwrap_or(u16::MAX);
         let of_target = |fault: Fault| Fault {
             party: Some(Party::Store(first)),
             ..fault
         };
         let to = shared
-            .open_collection(&spec.to.collection, &spec.to.access)
+            .open_copy_target(&from, &spec.to)
             .await
             .map_err(of_target)?;
         Ok(Self {
@@ -329,7 +329,7 @@ async fn report_vanished_stores(both: &Collections<'_>, notes: &Notes) -> Result
     for store in both.from.find_vanished_stores(&both.to).await? {
         notes.problem(
             format!("the earlier copy in {store} has vanished, and a new one is written there"),
-            Some("check that its disk is mounted, and that nothing else deletes there"),
+            Some("check that nothing else deletes there"),
         )?;
     }
     Ok(())

@@ -10,6 +10,7 @@ mod chain_guard;
 mod data_writer;
 mod database;
 mod gap_times;
+mod log_watch;
 mod lone;
 mod pack_builder;
 mod point_budget;

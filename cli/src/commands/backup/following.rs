@@ -1,5 +1,6 @@
 //! `holdfast backup --follow` without a cluster.
 
+use futures::FutureExt;
 use holdfast_client::v1;
 use holdfast_proto::wire_to_fault;
 use holdfast_types::{ErrorCode, Fault, JobKind, Millis};
@@ -18,6 +19,9 @@ const RECOVERY_POINT: Millis = Millis(10_000);
 
 /// The interval between polls of a follow job's incrementals.
 const PROBLEM_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The interval between polls of a follow job that has stored nothing yet.
+const START_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The way in which a backup, and the following of its log, has ended.
 #[derive(Debug)]
@@ -91,18 +95,10 @@ pub(super) async fn watch(
         return Err(Fault::precondition(message)
             .hint("see what the server lacks with `holdfast source check`"));
     };
-    let promise = job
-        .followed
-        .first()
-        .map(|database| database.recovery_point_seconds);
-    context.output.note(format!(
-        "following the log: each commit is stored within {} s; Ctrl-C stops",
-        promise.unwrap_or_default()
-    ));
     let ended = tokio::select! {
         biased;
         ended = follow(context, cluster.api(), job.id, WaitCondition::Ended) => ended?,
-        never = report_problems(context, cluster) => match never {},
+        never = announce(context, cluster, &job).then(|()| report_problems(context, cluster)) => match never {},
     };
     if let Some(ended) = ended {
         let fault = ended.error.map(wire_to_fault);
@@ -124,6 +120,27 @@ pub(super) async fn watch(
         .output
         .note("stopped following: the server keeps its log until the same command is run again");
     Ok(FollowEnd::Exit(Exit::Interrupted))
+}
+
+/// Says that the log is followed, once each database has stored a segment or has met an error.
+async fn announce(context: &Context, cluster: &LocalCluster, job: &v1::Job) {
+    let has_begun = |database: &v1::FollowedDatabase| {
+        !database.position.is_empty() || !database.error.is_empty()
+    };
+    while let Ok(now) = cluster.api().get_job(job.id).await
+        && now.waits.is_empty()
+        && !now.followed.iter().all(has_begun)
+    {
+        tokio::time::sleep(START_INTERVAL).await;
+    }
+    let promise = job
+        .followed
+        .first()
+        .map(|database| database.recovery_point_seconds);
+    context.output.note(format!(
+        "following the log: each commit is stored within {} s; Ctrl-C stops",
+        promise.unwrap_or_default()
+    ));
 }
 
 /// Returns the error of the incremental that has found the end of a follow job's chain.

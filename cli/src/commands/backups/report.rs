@@ -6,6 +6,7 @@ use holdfast_types::Fault;
 use crate::args::{CollectionArg, ReportArgs};
 use crate::context::Context;
 use crate::exit::Exit;
+use crate::keys;
 use crate::requests::known_backups::find_named;
 use crate::views::{ReportPeriod, TestReport};
 
@@ -49,6 +50,7 @@ pub(super) async fn run(
     let weeks = period.extend_to_weeks();
     let request = v1::ListTestRecordsRequest {
         collection,
+        encryption: keys::read_keys(context, &arguments.keys, None, false).await?,
         since: weeks.start.to_string(),
         until: period
             .until

@@ -147,6 +147,10 @@ pub(super) fn report_missing(context: &Context, missing: &[Lack]) -> Fault {
             "--accept unlimited-wal goes on without a limit",
         ),
         (
+            Need::CronJobs,
+            "--accept cron-jobs leaves the jobs of pg_cron out of the backups",
+        ),
+        (
             Need::RestoreTest,
             "without --prove-into, tests use a private server",
         ),

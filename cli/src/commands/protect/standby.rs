@@ -41,7 +41,9 @@ impl PlannedStandby {
             .parse::<SourceName>()
             .map_err(|fault| fault.hint("choose a shorter --name"))?;
         let given = read_server(context, address, None).await?;
-        let mut server = given.with_database(MAINTENANCE);
+        let name = given.database.clone().filter(|name| name != MAINTENANCE);
+        let name = name.unwrap_or_else(|| database.clone());
+        let mut server = given.outside_of(&name, arguments.dry_run);
         open_server(context, &mut server)
             .await
             .map_err(|fault| fault.context("the standby's server"))?;
@@ -49,10 +51,7 @@ impl PlannedStandby {
             server: server.with_absolute_paths(),
             source,
             database: database.clone(),
-            name: given
-                .database
-                .filter(|name| name != MAINTENANCE)
-                .unwrap_or_else(|| database.clone()),
+            name,
         }))
     }
 

@@ -1,6 +1,6 @@
 //! Reads a standby's name from the address of its server.
 
-use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
+use holdfast_postgres_local::server_address::ServerAddress;
 
 use crate::args::RestoreArgs;
 use crate::requests::restore::destination::TO_CONNECT;
@@ -14,8 +14,10 @@ pub(super) fn split_address(arguments: &mut RestoreArgs, server: ServerAddress) 
             .clone()
             .filter(|name| !TO_CONNECT.contains(&name.as_str()));
     }
-    if server.database.is_some() && server.database == arguments.new_db_name {
-        return server.with_database(MAINTENANCE);
+    if let Some(name) = &server.database
+        && server.database == arguments.new_db_name
+    {
+        return server.outside_of(name, arguments.dry_run);
     }
     server
 }

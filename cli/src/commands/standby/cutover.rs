@@ -8,7 +8,7 @@ mod trials;
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::cutover::{Cutover, CutoverOptions, MovedNames, Recovery};
-use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
+use holdfast_postgres_local::server_address::ServerAddress;
 use holdfast_postgres_local::traffic::{Route, Traffic, TrafficOptions};
 use holdfast_postgres_local::{Dsn, OpenServer};
 use holdfast_types::{ByteCount, Fault};
@@ -23,11 +23,10 @@ use crate::one_shot::{OneShot, open_server, read_server};
 use crate::requests::restore::{RestoreInvocation, read_invocation};
 
 /// Returns the address of another database on the same server.
-fn step_outside(server: ServerAddress, database: &str) -> ServerAddress {
+fn step_outside(server: ServerAddress, database: &str, is_dry_run: bool) -> ServerAddress {
     match server.database.as_deref() {
         Some(other) if other != database => server,
-        _ if database == MAINTENANCE => server.with_database("template1"),
-        _ => server.with_database(MAINTENANCE),
+        _ => server.outside_of(database, is_dry_run),
     }
 }
 
@@ -37,6 +36,7 @@ pub(super) async fn run(
     standby: StandbyArgs,
 ) -> Result<Exit, Fault> {
     let mut typed = standby.clone().into_restore(None);
+    typed.dry_run = arguments.dry_run;
     let to = typed
         .to
         .as_ref()
@@ -45,9 +45,12 @@ pub(super) async fn run(
     let new = open_server(context, &mut split_address(&mut typed, new)).await?;
     let database = typed.target.database.concat();
     let old = read_server(context, &arguments.old, None).await?;
-    let old = open_server(context, &mut step_outside(old, &database))
-        .await?
-        .dsn;
+    let old = open_server(
+        context,
+        &mut step_outside(old, &database, arguments.dry_run),
+    )
+    .await?
+    .dsn;
 
     let names = MovedNames {
         new: typed

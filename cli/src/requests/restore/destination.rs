@@ -72,7 +72,7 @@ impl TargetServer {
         };
         let server = match opened {
             Err(fault) if fault.code == ErrorCode::NotFound => {
-                let mut elsewhere = server.with_database(MAINTENANCE);
+                let mut elsewhere = server.outside_of(&name, true);
                 let opened = open_server(context, &mut elsewhere).await;
                 return Ok(Self {
                     server: opened.map_err(|_| fault)?,

@@ -13,13 +13,12 @@ use super::BackupRequest;
 use crate::core::Core;
 use crate::encryption::read_ring;
 use crate::location::Collection;
-use crate::schedule::{check_mounted, former_rings, list_source_rings, open_keys};
+use crate::schedule::{former_rings, list_source_rings, open_keys};
 
 /// Adapts a manual backup to its collection's schedule. Returns a note if it changed the request.
 ///
 /// # Errors
-/// `FailedPrecondition` if the backup would end the schedule's chain. `Unavailable` if the schedule's
-/// disk is not mounted, because the schedule would then go on beside this backup.
+/// `FailedPrecondition` if the backup would end the schedule's chain.
 pub(super) async fn fit_to_schedule(
     core: &Core,
     parsed: &mut BackupRequest,
@@ -34,7 +33,6 @@ pub(super) async fn fit_to_schedule(
     };
     let id = schedule.id;
     let template = &schedule.template;
-    Box::pin(check_mounted(core, template)).await?;
     let has_own_keys = !parsed.keys.is_empty();
     let mut taken = Vec::new();
     if !has_own_keys && template.keys.is_some() {
@@ -114,7 +112,7 @@ async fn refuse_beside_encrypted_log(core: &Core, collection: &Collection) -> Re
     }
     let message = format!("{collection} is encrypted, and this backup has no key");
     Err(Fault::precondition(message).hint(
-        "name the protected source instead of its server, give the collection's key, or use another collection",
+        "give the collection's key, or use another collection; only a source with a schedule there brings its own",
     ))
 }
 

@@ -117,7 +117,11 @@ fn running_backup<T>(
 /// Opens a backup's collection. A permanent error fails the job.
 async fn open(core: &Core, destination: &JobDestination) -> Result<CollectionStore, Fault> {
     let store = core
-        .open_collection(&destination.collection, &destination.access)
+        .open_guarded(
+            &destination.collection,
+            &destination.access,
+            Some(&destination.full),
+        )
         .await?;
     let key = destination.encryption.as_ref();
     Ok(store.with_envelope(envelope(&core.config.cluster_key, key)?))
@@ -125,6 +129,8 @@ async fn open(core: &Core, destination: &JobDestination) -> Result<CollectionSto
 
 /// A backup's collection, and the key that encrypts its objects.
 struct JobDestination {
+    /// The directory of the chain's full.
+    full: String,
     collection: String,
     access: CollectionAccess,
     encryption: Option<ChainKey>,
@@ -133,6 +139,7 @@ struct JobDestination {
 impl JobDestination {
     fn of(spec: &BackupSpec) -> Self {
         Self {
+            full: spec.path.full.clone(),
             collection: spec.collection.clone(),
             access: spec.access.clone(),
             encryption: spec.encryption.clone(),

@@ -68,9 +68,7 @@ pub(crate) async fn submit_copy(
             choose_chains(&from, &request.chains),
         )
         .await?;
-    let to = core
-        .open_collection(&spec.to.collection, &spec.to.access)
-        .await?;
+    let to = core.open_copy_target(&from, &spec.to).await?;
     core.bounded("checking the target", from.check_distinct_from(&to))
         .await?;
     let mut notes = Vec::new();

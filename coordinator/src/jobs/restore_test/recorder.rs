@@ -103,7 +103,7 @@ async fn store_in_collection(core: &Core, records: &[DueRecord]) -> Result<(), F
     let Some(last) = records.last() else {
         return Ok(());
     };
-    let store = open_collection(core, last).await?.only_while_mounted();
+    let store = open_collection(core, last).await?.only_while_mounted(None);
     let what = format!("recording a restore test in {}", store.uri());
     let present = core.bounded(&what, store.list_test_records()).await?;
     for due in records {

@@ -37,6 +37,8 @@ pub enum Event {
     Loss,
     /// A server has lost commits that its collection has.
     LostCommits,
+    /// No coordinator that could lead has free space.
+    DiskFull,
 }
 
 impl Event {
@@ -58,6 +60,7 @@ impl Event {
             Self::Loss => "loss",
             Self::LostCommits => "lost_commits",
             Self::Unprotected => "unprotected",
+            Self::DiskFull => "disk_full",
         }
     }
 

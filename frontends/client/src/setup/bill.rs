@@ -58,9 +58,11 @@ impl StoreRequests {
         let checks = count_in_month(cadence.between_checks());
         let marks = checks / f64::from(FollowCadence::CHECKS_PER_MARK);
         let listings = 2.0 * count_in_month(FollowCadence::LISTING_INTERVAL);
+        // Each lists the segments, and looks for their description.
+        let log_checks = f64::from(changing) * count_in_month(cadence.between_log_checks());
         Self {
-            writes: f64::from(changing) * segments + of_quiet + marks + listings,
-            reads: count_in_month(cadence.between_requests()) + 4.0 * checks,
+            writes: f64::from(changing) * segments + of_quiet + marks + listings + log_checks,
+            reads: count_in_month(cadence.between_requests()) + 4.0 * checks + log_checks,
         }
     }
 

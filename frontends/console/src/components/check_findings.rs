@@ -22,7 +22,7 @@ pub(crate) fn render_missing(missing: &[Lack]) -> Html {
     html! {
         @for lack in missing {
             @let (tone, title) = match lack.need {
-                Need::Backup => (Tone::Bad, "A backup would be incomplete"),
+                Need::Backup | Need::CronJobs => (Tone::Bad, "A backup would be incomplete"),
                 Need::Log | Need::FollowedTable => (Tone::Warn, "Changes cannot be followed"),
                 Need::RestoreTest => (Tone::Warn, "Restores cannot be tested here"),
                 Need::Restore => (Tone::Warn, "This role cannot restore everything"),

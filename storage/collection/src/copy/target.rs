@@ -1,7 +1,7 @@
 //! Checks that the target of a copy is a second place, and the same one as before.
 
 use bytes::Bytes;
-use holdfast_types::{Digest, Fault, LayerPath};
+use holdfast_types::{Fault, LayerPath};
 use object_store::path::Path;
 
 use crate::layout;
@@ -60,7 +60,7 @@ impl CollectionStore {
         let mut vanished = Vec::new();
         for number in 0..target.stores() {
             let store = target.numbered(number)?;
-            let at = record_of(&store);
+            let at = layout::target(store.store_uri());
             let has_vanished = store.head(&at).await?.is_none()
                 && self.default_store().head(&at).await?.is_some()
                 && (number > 0 || store.list_chains().await?.is_empty());
@@ -90,7 +90,7 @@ impl CollectionStore {
         let target = target.numbered_after(self);
         for number in 0..target.stores() {
             let store = target.numbered(number)?;
-            let at = record_of(&store);
+            let at = layout::target(store.store_uri());
             store.put_record_if_absent(&at).await?;
             if let Err(fault) = self.default_store().put_record_if_absent(&at).await {
                 tracing::debug!(collection = %self.uri(), %fault, "cannot record a copy");
@@ -105,9 +105,4 @@ impl CollectionStore {
         }
         Ok(())
     }
-}
-
-fn record_of(store: &CollectionStore) -> Path {
-    let address = Digest::of(store.store_uri().to_string().as_bytes());
-    Path::from(layout::TARGETS).join(address.to_string())
 }

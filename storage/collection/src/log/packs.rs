@@ -82,7 +82,7 @@ pub fn continues_pack(last: &SegmentId, next: &SegmentId) -> bool {
     (last.timeline, last.end) == (next.timeline, next.start) && is_same_hour(last, next)
 }
 
-fn is_same_hour(one: &SegmentId, other: &SegmentId) -> bool {
+pub(super) fn is_same_hour(one: &SegmentId, other: &SegmentId) -> bool {
     let count_hours = |id: &SegmentId| id.until.as_millis() / 3_600_000;
     count_hours(one) == count_hours(other)
 }

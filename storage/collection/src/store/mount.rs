@@ -4,46 +4,101 @@
 use async_trait::async_trait;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
+use holdfast_env::Env;
 use holdfast_types::Fault;
 use object_store::path::Path;
 use object_store::{
     CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta,
-    ObjectStore, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+    ObjectStore, ObjectStoreExt, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
 use std::fmt::{self, Display};
 use std::sync::Arc;
 
 use super::{CollectionStore, StoreHandle, StoreParts};
+use crate::error::of_store;
 use crate::layout;
 use crate::placement::Placements;
-use crate::uri::{CollectionUri, Scheme};
+use crate::provider::StoreProvider;
+use crate::uri::{CollectionUri, Location, Scheme};
 
-/// A collection that has had a backup has one of these directories.
-const TRACES: [&str; 3] = [layout::INDEX, layout::EXPIRED, layout::REMOVED];
+/// A collection that has had a backup or a copy has one of these directories.
+const TRACES: [&str; 4] = [
+    layout::INDEX,
+    layout::EXPIRED,
+    layout::REMOVED,
+    layout::TARGETS,
+];
 
 impl CollectionStore {
+    /// Opens a collection that is in use, and never creates it. A directory is unavailable whenever it shows no
+    /// trace of a backup, nor the directory of the chain `full`.
+    ///
+    /// # Errors
+    /// `Unavailable` if it is so now. Otherwise the provider's error.
+    pub async fn open_mounted(
+        provider: &Arc<dyn StoreProvider>,
+        location: &Location,
+        env: &Env,
+        full: Option<&str>,
+    ) -> Result<Self, Fault> {
+        let uri = location.default_store();
+        if uri.is_directory() {
+            let (opener, own) = (Arc::clone(provider), uri.clone());
+            let exists = env.blocking(move || opener.exists(&own)).await;
+            if !exists.map_err(|fault| of_store(0, fault))? {
+                return Err(of_store(0, uri.unmounted_error()));
+            }
+        }
+        let store = Self::open_all(provider, location, env).await?;
+        Ok(store.only_while_mounted(full))
+    }
+
+    /// Opens the target of a copy of this collection. One that has had a copy is in use.
+    ///
+    /// # Errors
+    /// As [`Self::open_mounted`].
+    pub async fn open_target(&self, target: &Location) -> Result<Self, Fault> {
+        let (provider, env) = (&self.inner.provider, self.env());
+        let uri = target.default_store();
+        if uri.is_directory()
+            && self
+                .default_store()
+                .head(&layout::target(uri))
+                .await?
+                .is_some()
+        {
+            Self::open_mounted(provider, target, env, None).await
+        } else {
+            Self::open_all(provider, target, env).await
+        }
+    }
+
     /// Checks that a directory which has had backups still shows a trace of them. Other stores pass.
     ///
     /// # Errors
     /// `Unavailable` if it does not. Otherwise the store's error.
     pub async fn check_mounted(&self) -> Result<(), Fault> {
-        if !self.uri().is_directory() {
-            return Ok(());
+        if self.uri().is_directory()
+            && !has_traces(&self.list_directory(&Path::from(layout::METADATA)).await?)
+        {
+            return Err(self.uri().unmounted_error());
         }
-        let listed = self.list_directory(&Path::from(layout::METADATA)).await?;
-        check_traces(self.uri(), &listed)
+        Ok(())
     }
 
-    /// Returns a handle whose default store is unavailable while [`Self::check_mounted`] would fail.
+    /// Returns a handle that behaves as one of [`Self::open_mounted`].
     #[must_use]
-    pub fn only_while_mounted(self) -> Self {
+    pub fn only_while_mounted(self, full: Option<&str>) -> Self {
         if !self.uri().is_directory() {
             return self;
         }
         let parts = &self.inner;
         let default = StoreHandle {
             uri: parts.default.uri.clone(),
-            objects: Arc::new(MountedStore(parts.default.clone())),
+            objects: Arc::new(MountedStore {
+                store: parts.default.clone(),
+                chain: full.map(Path::from),
+            }),
         };
         let inner = Arc::new(StoreParts {
             default,
@@ -75,26 +130,38 @@ impl CollectionUri {
     }
 }
 
-fn check_traces(uri: &CollectionUri, metadata: &ListResult) -> Result<(), Fault> {
+fn has_traces(metadata: &ListResult) -> bool {
     let mut directories = metadata.common_prefixes.iter();
-    if directories.any(|directory| TRACES.contains(&directory.as_ref())) {
-        Ok(())
-    } else {
-        Err(uri.unmounted_error())
-    }
+    directories.any(|directory| TRACES.contains(&directory.as_ref()))
 }
 
 /// A directory that neither takes an object nor denies having one while its disk is away.
 #[derive(Clone)]
-struct MountedStore(StoreHandle);
+struct MountedStore {
+    store: StoreHandle,
+    /// The directory of a full. Until a collection's first backup has ended, its claim there is the only trace.
+    chain: Option<Path>,
+}
 
 impl MountedStore {
     async fn check(&self) -> Result<()> {
+        let objects = &self.store.objects;
         let metadata = Path::from(layout::METADATA);
-        let listed = self.0.objects.list_with_delimiter(Some(&metadata)).await?;
-        check_traces(&self.0.uri, &listed).map_err(|fault| Error::Generic {
+        if has_traces(&objects.list_with_delimiter(Some(&metadata)).await?) {
+            return Ok(());
+        }
+        if let Some(chain) = &self.chain
+            && !objects
+                .list_with_delimiter(Some(chain))
+                .await?
+                .objects
+                .is_empty()
+        {
+            return Ok(());
+        }
+        Err(Error::Generic {
             store: "LocalFileSystem",
-            source: fault.into(),
+            source: self.store.uri.unmounted_error().into(),
         })
     }
 
@@ -105,17 +172,36 @@ impl MountedStore {
         self.check().await?;
         result
     }
+
+    /// Like [`Self::guard`], for a call that creates `location`. If the disk goes between the first check and the
+    /// call, the object lands on the mount point, where it could later pass for a trace.
+    async fn guard_write<T>(
+        &self,
+        location: &Path,
+        call: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        self.check().await?;
+        let result = call.await;
+        if let Err(absence) = self.check().await {
+            if result.is_ok() {
+                // It is not found if it is on the disk.
+                let _ = self.store.objects.delete(location).await;
+            }
+            return Err(absence);
+        }
+        result
+    }
 }
 
 impl Display for MountedStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Display::fmt(&self.0.objects, f)
+        Display::fmt(&self.store.objects, f)
     }
 }
 
 impl fmt::Debug for MountedStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "MountedStore({})", self.0.uri)
+        write!(f, "MountedStore({})", self.store.uri)
     }
 }
 
@@ -127,8 +213,8 @@ impl ObjectStore for MountedStore {
         payload: PutPayload,
         opts: PutOptions,
     ) -> Result<PutResult> {
-        let writing = self.0.objects.put_opts(location, payload, opts);
-        self.guard(writing).await
+        let writing = self.store.objects.put_opts(location, payload, opts);
+        self.guard_write(location, writing).await
     }
 
     async fn put_multipart_opts(
@@ -137,24 +223,28 @@ impl ObjectStore for MountedStore {
         opts: PutMultipartOptions,
     ) -> Result<Box<dyn MultipartUpload>> {
         // The upload ends with a rename of its draft, which fails if the disk has gone by then.
-        let beginning = self.0.objects.put_multipart_opts(location, opts);
+        let beginning = self.store.objects.put_multipart_opts(location, opts);
         self.guard(beginning).await
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
-        self.guard(self.0.objects.get_opts(location, options)).await
+        let result = self.store.objects.get_opts(location, options).await;
+        if result.is_err() {
+            self.check().await?;
+        }
+        result
     }
 
     fn delete_stream(
         &self,
         locations: BoxStream<'static, Result<Path>>,
     ) -> BoxStream<'static, Result<Path>> {
-        self.0.objects.delete_stream(locations)
+        self.store.objects.delete_stream(locations)
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
         let store = self.clone();
-        let objects = self.0.objects.list(prefix);
+        let objects = self.store.objects.list(prefix);
         let listing = async move { store.guard(objects.try_collect::<Vec<_>>()).await };
         stream::once(listing)
             .map_ok(|objects| stream::iter(objects).map(Ok))
@@ -163,11 +253,12 @@ impl ObjectStore for MountedStore {
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        self.guard(self.0.objects.list_with_delimiter(prefix)).await
+        self.guard(self.store.objects.list_with_delimiter(prefix))
+            .await
     }
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
-        let copying = self.0.objects.copy_opts(from, to, options);
-        self.guard(copying).await
+        let copying = self.store.objects.copy_opts(from, to, options);
+        self.guard_write(to, copying).await
     }
 }

@@ -30,6 +30,7 @@ use tokio::sync::watch;
 
 use super::data_writer::DataWriter;
 use super::gap_times::GapTimes;
+use super::log_watch::{LogWatch, WatchedSegment};
 use super::points::{PointUpdate, PointWriter, Points};
 use super::quiet_streak::QuietStreak;
 use super::segment_writer::SegmentWriter;
@@ -62,6 +63,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(15);
 struct DatabaseFollower<'a> {
     member: &'a MemberFollower<'a>,
     queue: &'a UploadQueue<'a>,
+    watch: &'a LogWatch,
     id: RelationId,
     layers: watch::Receiver<Arc<BaseLayer>>,
     base: Arc<BaseLayer>,
@@ -81,7 +83,7 @@ struct DatabaseFollower<'a> {
 
 /// A segment that is ready to be stored.
 struct BuiltSegment {
-    id: SegmentId,
+    segment: WatchedSegment,
     object: PreparedObject,
     report: LogReport,
 }
@@ -136,9 +138,11 @@ pub(super) async fn follow<'a>(
         .read(&doing, MANIFEST_DEADLINE, opening)
         .await?;
     let queue = UploadQueue::new(member.context, report.clone());
+    let watch = LogWatch::default();
     let mut own = DatabaseFollower {
         member,
         queue: &queue,
+        watch: &watch,
         id,
         layers,
         doing,
@@ -151,6 +155,7 @@ pub(super) async fn follow<'a>(
         streak: QuietStreak::default(),
         quiet: None,
     };
+    let watching = Box::pin(watch.run(member, &queue, log.clone()));
     let mut uploading = Box::pin(uploader::run(member, &queue, id, log));
     let ended = tokio::select! {
         biased;
@@ -159,6 +164,7 @@ pub(super) async fn follow<'a>(
             return Err(halt);
         }
         ended = own.run() => ended,
+        halt = watching => Err(halt),
     };
     if member.context.stop.is_cancelled() {
         // No write may be in flight when a stopped task releases its lease.
@@ -221,6 +227,7 @@ impl<'a> DatabaseFollower<'a> {
         self.report.gaps.clear();
         self.has_compared = false;
         self.gap_times.rebase(newest.until);
+        self.watch.forget_until(newest.until);
         self.base = newest;
         true
     }
@@ -397,7 +404,10 @@ impl<'a> DatabaseFollower<'a> {
             };
             let log = member.store.log(&base.path, base.member, self.id).await?;
             let log = log.on_timeline(timeline).without_quiet();
-            let last = log.run_from(base.start, None).await?.pop();
+            let mut run = log.run_from(base.start, None).await?;
+            self.watch.add_found(&run);
+            self.watch.forget_until(self.base.until);
+            let last = run.pop();
             let points = match last {
                 Some(last) if member.spec.kind.is_logged() => read_points(&log, last).await?,
                 _ => None,
@@ -495,29 +505,29 @@ impl<'a> DatabaseFollower<'a> {
             self.end_streak().await?;
         }
         if let Some(last) = &self.quiet {
-            writer.replace(last.id);
+            writer.replace(last.segment.id);
         }
         let has_new_point = update == PointUpdate::Later;
         let quiet_for = Duration::from(round.until.since(self.changed_at));
         let may_share = quiet_for >= member.context.shared.config.idle_after
             && self.streak.may_share(round, has_new_point, member.cadence);
         let point = points.and_then(Points::newest).map(|point| point.time);
-        let segment = self.build_segment(round, writer, points).await?;
+        let built = self.build_segment(round, writer, points).await?;
         if may_share && self.queue.is_empty() && member.quiet.is_ready_for(self.id) {
             let stored = StoredSegment {
                 database: self.id,
-                id: segment.id,
-                bytes: segment.object.1.clone(),
+                id: built.segment.id,
+                bytes: built.object.1.clone(),
             };
-            member.quiet.offer(stored, segment.report.clone());
-            self.quiet = Some(segment);
+            member.quiet.offer(stored, built.report.clone());
+            self.quiet = Some(built);
             return Ok(());
         }
         if is_unchanged {
             self.streak.add_own(round, point);
         }
         self.quiet = None;
-        self.queue_segment(segment).await
+        self.queue_segment(built).await
     }
 
     /// Makes the last quiet segment the database's own, because no other will replace it.
@@ -529,10 +539,16 @@ impl<'a> DatabaseFollower<'a> {
         }
     }
 
-    async fn queue_segment(&self, segment: BuiltSegment) -> Result<(), Halt> {
+    async fn queue_segment(&self, built: BuiltSegment) -> Result<(), Halt> {
         self.member.quiet.withdraw(self.id);
-        let BuiltSegment { id, object, report } = segment;
-        self.queue.push(object, Some((id, report))).await
+        let BuiltSegment {
+            segment,
+            object,
+            report,
+        } = built;
+        self.queue.push(object, Some((segment.id, report))).await?;
+        self.watch.add(segment);
+        Ok(())
     }
 
     async fn build_segment(
@@ -549,7 +565,8 @@ impl<'a> DatabaseFollower<'a> {
             total: gaps.len() as u64,
         };
         let of_points = points.map(Points::take_for_segment);
-        let (segment, object) = writer.finish(round, stored, of_points).await?;
+        let (watched, object) = writer.finish(round, stored, of_points).await?;
+        let segment = watched.id;
         let newest_point = points.and_then(Points::newest).map(|point| point.time);
         let hindrance = points.and_then(|points| points.hindrance(self.base.until, segment.until));
 
@@ -576,7 +593,7 @@ impl<'a> DatabaseFollower<'a> {
         };
         self.has_compared = true;
         Ok(BuiltSegment {
-            id: segment,
+            segment: watched,
             object,
             report: self.report.clone(),
         })

@@ -1,4 +1,4 @@
-//! Keeps a follower running while no coordinator answers.
+//! Keeps a follower running while no coordinator answers, or the leader's disk is full.
 //!
 //! The collection then stands in for the heartbeats. A leader that ends the lease of a silent worker writes a
 //! dismissal there, and counts the follower as stopped only [`FollowerDismissal::NOTICE`] later. So each look that

@@ -12,6 +12,7 @@ use holdfast_source::{LogRound, LogSink};
 use holdfast_types::{ByteCount, Fault, ObjectRef, RelationId, SegmentId, Timestamp};
 
 use super::data_writer::{DataWriter, next_sequence};
+use super::log_watch::WatchedSegment;
 use crate::task::backup::span::note;
 use crate::task::halt::Halt;
 use crate::task::logged::misused;
@@ -68,11 +69,14 @@ impl<'a> SegmentWriter<'a> {
         round: &LogRound,
         gaps: SegmentGaps,
         points: Option<SegmentPoints>,
-    ) -> Result<(SegmentId, PreparedObject), Halt> {
+    ) -> Result<(WatchedSegment, PreparedObject), Halt> {
         let (start, until) = self.previous;
         if round.end < start {
             return Err(misused("moved backwards in its log").into());
         }
+        let has_changes = self.description.is_some() && !self.is_unchanged(round)
+            || !self.parts.is_empty()
+            || !self.pending.is_empty();
         let known = self.description.take();
         let description = match known.filter(|(bytes, _)| *bytes == round.description) {
             Some((_, object)) => object,
@@ -102,7 +106,13 @@ impl<'a> SegmentWriter<'a> {
         };
         let prepared = self.data.log.prepare_segment(&segment).await?;
         self.previous = (segment.id.end, segment.id.until);
-        Ok((segment.id, prepared))
+        let watched = WatchedSegment {
+            id: segment.id,
+            length: Some(prepared.0.length()),
+            objects: segment.objects().cloned().collect(),
+            has_changes,
+        };
+        Ok((watched, prepared))
     }
 }
 

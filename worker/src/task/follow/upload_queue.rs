@@ -117,6 +117,13 @@ impl<'a> UploadQueue<'a> {
         self.state.borrow().objects.is_empty()
     }
 
+    /// Returns whether a segment is still to be stored or committed.
+    pub(super) fn has(&self, segment: SegmentId) -> bool {
+        let state = self.state.borrow();
+        let mut objects = state.objects.iter();
+        objects.any(|object| object.segment.is_some_and(|(id, _)| id == segment))
+    }
+
     pub(super) fn is_stalled(&self) -> bool {
         self.state.borrow().is_stalled
     }

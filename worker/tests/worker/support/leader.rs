@@ -129,7 +129,10 @@ impl Conversation {
                     Up::Heartbeat(heartbeat) => {
                         if !ignores.load(Ordering::SeqCst) {
                             let sequence = heartbeat.sequence;
-                            let ack = Down::HeartbeatAck(v1::HeartbeatAck { sequence });
+                            let ack = Down::HeartbeatAck(v1::HeartbeatAck {
+                                disk_is_full: false,
+                                sequence,
+                            });
                             let body = Some(ack);
                             let _ = answers
                                 .send(Ok(v1::LeaderMessage {

@@ -1,0 +1,164 @@
+//! The head of a collection's report: what was promised, when that was broken, and who has read the backups.
+
+use holdfast_client::{Cron, v1};
+use holdfast_types::{Millis, Timestamp, count_of, printable};
+use serde::Serialize;
+
+use super::test_gaps::ReportPeriod;
+use super::test_report::show_time;
+use crate::output::Table;
+
+#[derive(Debug, Serialize)]
+#[serde(transparent)]
+pub(super) struct ProtectionReport(v1::ProtectionSummary);
+
+impl ProtectionReport {
+    /// Leaves out what lies in the weeks around the period.
+    pub(super) fn new(mut summary: v1::ProtectionSummary, period: ReportPeriod) -> Self {
+        let overlaps = |since: &str, until: &str| {
+            period.since.is_none_or(|start| start <= read_time(until))
+                && period.until.is_none_or(|end| read_time(since) < end)
+        };
+        summary.promises.retain(|promise| {
+            period
+                .until
+                .is_none_or(|end| read_time(&promise.since) < end)
+        });
+        summary
+            .unprotected
+            .retain(|gap| overlaps(&gap.since, &gap.until));
+        summary
+            .damage
+            .retain(|damage| overlaps(&damage.time, &damage.time));
+        summary
+            .reads
+            .retain(|read| overlaps(&read.time, &read.time));
+        Self(summary)
+    }
+
+    pub(super) fn text(&self) -> String {
+        let own = &self.0;
+        let mut facts = vec![("protected", self.describe_objects())];
+        if own.chains > 0 {
+            facts.push((
+                "backups",
+                format!(
+                    "from {} to {}",
+                    show_time(&own.oldest),
+                    show_time(&own.newest)
+                ),
+            ));
+            facts.push(("encryption", self.describe_encryption()));
+        }
+        for promise in &own.promises {
+            facts.push(("promise", describe_promise(promise)));
+        }
+        facts.push(("achieved", self.describe_achievement()));
+        for gap in &own.unprotected {
+            let (since, until) = (show_time(&gap.since), show_time(&gap.until));
+            facts.push((
+                "unprotected",
+                format!("from {since} to {until} ({})", measure(gap).in_words()),
+            ));
+        }
+        for damage in &own.damage {
+            let time = show_time(&damage.time);
+            facts.push((
+                "lost objects",
+                format!(
+                    "in the chain {}, found at {time} by job {}",
+                    damage.chain, damage.job
+                ),
+            ));
+        }
+        let mut text = String::new();
+        for (name, fact) in facts {
+            text += &format!("{:<15}{}\n", format!("{name}:"), printable(&fact));
+        }
+        if own.reads.is_empty() {
+            return text + "\nno restore, undo or export is recorded\n";
+        }
+        let mut table = Table::new(&["time", "by", "action", "of", "as of"]);
+        for read in &own.reads {
+            table.cells(vec![
+                show_time(&read.time),
+                read.by.clone(),
+                read.action.clone(),
+                read.objects.clone(),
+                show_time(&read.as_of),
+            ]);
+        }
+        format!("{text}\n{table}\n")
+    }
+
+    fn describe_objects(&self) -> String {
+        let v1::ProtectionSummary {
+            source,
+            databases,
+            tables,
+            chains,
+            ..
+        } = &self.0;
+        match (source.as_str(), databases.as_slice(), tables.as_slice()) {
+            _ if *chains == 0 => "nothing: the collection has no backup".to_owned(),
+            ("", ..) => "the names are encrypted: give the passphrase or KMS key".to_owned(),
+            (_, [], []) => format!("all databases of source {source}"),
+            (_, [], _) => format!("{} of source {source}", tables.join(", ")),
+            _ => format!("database {} of source {source}", databases.join(", ")),
+        }
+    }
+
+    fn describe_encryption(&self) -> String {
+        match self.0.encrypted_chains {
+            0 => "none by Holdfast".to_owned(),
+            count if count == self.0.chains => "AES-256-GCM, for all backups".to_owned(),
+            count => format!("AES-256-GCM, for {count} of {} chains", self.0.chains),
+        }
+    }
+
+    fn describe_achievement(&self) -> String {
+        let own = &self.0;
+        let Some(since) = own.promises.iter().map(|promise| &promise.since).min() else {
+            return "not recorded: no schedule has written here in this period".to_owned();
+        };
+        match own.unprotected.iter().map(measure).max() {
+            None if own.damage.is_empty() => {
+                format!("no miss is recorded since {}", show_time(since))
+            }
+            None => "the store has lost objects".to_owned(),
+            Some(worst) => format!(
+                "missed in {}; at worst, the last {} were in no backup",
+                count_of(own.unprotected.len(), "period"),
+                worst.in_words()
+            ),
+        }
+    }
+}
+
+fn describe_promise(promise: &v1::RecordedPromise) -> String {
+    let backups =
+        Cron::read(&promise.cadence).map_or(promise.cadence.clone(), |cron| cron.in_words());
+    let recovery_point = match promise.recovery_point_seconds {
+        0.0 => String::new(),
+        seconds => format!("a recovery point of {seconds} s; "),
+    };
+    format!(
+        "{recovery_point}a backup {backups}; retention {} (since {})",
+        promise.retention,
+        show_time(&promise.since)
+    )
+}
+
+/// Returns a period's length, in whole seconds.
+fn measure(gap: &v1::UnprotectedPeriod) -> Millis {
+    Millis(
+        read_time(&gap.until)
+            .since(read_time(&gap.since))
+            .0
+            .next_multiple_of(1000),
+    )
+}
+
+fn read_time(text: &str) -> Timestamp {
+    text.parse().unwrap_or_default()
+}
