@@ -68,7 +68,9 @@ impl<'a> Audit<'a> {
     /// Runs all checks.
     pub(crate) async fn run(mut self) -> Result<(), Failure> {
         self.swept().await?;
+        let damaged = self.script.sim_store.damaged_chains();
         let mut backups = self.script.oracle.backups();
+        backups.retain(|job| !damaged.contains_key(&chain_of(&job.path)));
         while backups.len() > MAX_AUDIT_RESTORES {
             backups.swap_remove(self.rng.random_range(0..backups.len()));
         }
@@ -107,6 +109,7 @@ impl<'a> Audit<'a> {
             }
         }
         self.restore_reported().await?;
+        self.restore_replacements().await?;
         self.restore_copies().await?;
         self.restore_points().await?;
         self.check_standby()?;

@@ -184,6 +184,7 @@ impl FaultInjector {
             FaultAction::Store(_) => "store",
             FaultAction::LoseConnections(_) => "lost connections to a source",
             FaultAction::DropSlots(_) => "lost slots",
+            FaultAction::LoseSegment => "lost segment",
             FaultAction::CrashLeader(_) => "leader crash",
             FaultAction::CutLeader(_) => "leader cut off",
             FaultAction::LoseFollowersDisk(_) => "lost disk",
@@ -644,7 +645,8 @@ mod tests {
                 FaultAction::Skew(..)
                 | FaultAction::Store(_)
                 | FaultAction::LoseConnections(_)
-                | FaultAction::DropSlots(_) => {}
+                | FaultAction::DropSlots(_)
+                | FaultAction::LoseSegment => {}
                 FaultAction::CrashLeader(_)
                 | FaultAction::HoldBusiestWorker(_)
                 | FaultAction::LoseDisk(_)

@@ -91,6 +91,9 @@ pub(crate) enum Scenario {
     /// A schedule promises a recovery point. The store is away for longer than health tolerates, and
     /// then the slots are lost twice. No coordinator is green meanwhile, and an alert is opened.
     Unprotected,
+    /// A schedule promises a recovery point, and the store loses a segment. A new chain follows by itself,
+    /// although the leader crashes.
+    LostObjects,
 }
 
 /// When the operators of `lone-followers` pause the followers.
@@ -147,17 +150,17 @@ impl Scenario {
             .unwrap_or_default()
     }
 
+    /// Returns whether one schedule with a recovery point takes all backups of the log-based source.
+    pub(crate) fn promises_recovery_point(self) -> bool {
+        matches!(self, Self::Unprotected | Self::LostObjects)
+    }
+
     /// Returns whether the scenario tests followers of the log-based source.
     pub(crate) fn has_followers(self) -> bool {
         matches!(
             self,
-            Self::Follow
-                | Self::Spool
-                | Self::Points
-                | Self::Standby
-                | Self::LoneFollowers
-                | Self::Unprotected
-        )
+            Self::Follow | Self::Spool | Self::Points | Self::Standby | Self::LoneFollowers
+        ) || self.promises_recovery_point()
     }
 
     /// Overrides the seed's parameters as the scenario requires.
@@ -212,7 +215,7 @@ impl Scenario {
             config.log_source = true;
             config.commit_interval = config.commit_interval.min(Duration::from_millis(40));
         }
-        if matches!(self, Self::Standby | Self::Unprotected) {
+        if self == Self::Standby || self.promises_recovery_point() {
             config.members.truncate(1);
         }
         if matches!(self, Self::Points | Self::Standby | Self::LoneFollowers) {
@@ -227,13 +230,14 @@ impl Scenario {
         if self == Self::LoneFollowers {
             config.chaos = config.chaos.max(at(60));
         }
-        if self == Self::Unprotected {
+        if self.promises_recovery_point() {
             config.log_source = true;
             config.schedules = true;
             // Other backups would protect the source, and idle time is expensive too.
             config.operators = 0;
             config.commit_interval = Duration::from_millis(400);
-            config.chaos = config.chaos.max(at(180));
+            let chaos = if self == Self::Unprotected { 180 } else { 70 };
+            config.chaos = config.chaos.max(at(chaos));
         }
         if self == Self::PauseStorm {
             config.pauses_only = true;
@@ -302,6 +306,10 @@ impl Scenario {
             }
             Self::LoneFollowers => acts = isolate_followers(config, &coordinators),
             Self::Unprotected => acts = end_protection(config),
+            Self::LostObjects => {
+                acts.push((at(35), FaultAction::LoseSegment));
+                acts.push((at(39), FaultAction::CrashLeader(at(3))));
+            }
             Self::LostSlots => {
                 let members = 0..config.members.len();
                 acts.extend(members.map(|member| (at(15), FaultAction::DropSlots(member))));
@@ -465,6 +473,10 @@ impl Scenario {
                 met("green answers")?;
                 met("answers while unprotected")?;
                 met("alerts due")
+            }
+            Self::LostObjects => {
+                met("segments lost")?;
+                met("damaged chains replaced")
             }
             Self::Points => met("complete points compared"),
             Self::Standby => met("standby steps compared"),

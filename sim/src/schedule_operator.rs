@@ -96,7 +96,9 @@ impl ScheduleOperator {
 
     /// Returns whether the operator makes one schedule with a recovery point, and leaves it alone.
     fn promises_recovery_point(&self) -> bool {
-        self.config.scenario == Some(Scenario::Unprotected)
+        self.config
+            .scenario
+            .is_some_and(Scenario::promises_recovery_point)
     }
 
     async fn create(&mut self, source: &str, into: &str) -> Result<(), Fault> {

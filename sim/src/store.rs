@@ -87,6 +87,10 @@ struct StoreState {
     manifests: BTreeSet<String>,
     /// The end of every segment that was ever written, each with `<full>/<member>`.
     segments: BTreeSet<(String, u64)>,
+    /// The bucket and key of the last object with a follower's commits, and the full of its chain.
+    last_segment: Option<(String, Path, String)>,
+    /// The fulls of the chains that have lost such an object, each with its bucket.
+    damaged_chains: BTreeMap<String, String>,
     /// When each bucket last got a manifest, or an object of a follower.
     last_progress: BTreeMap<String, Duration>,
     /// The puts in flight.
@@ -126,6 +130,8 @@ impl SimStore {
             begun: BTreeMap::new(),
             manifests: BTreeSet::new(),
             segments: BTreeSet::new(),
+            last_segment: None,
+            damaged_chains: BTreeMap::new(),
             last_progress: BTreeMap::new(),
             sent: Vec::new(),
             sent_ever: 0,
@@ -257,6 +263,22 @@ impl SimStore {
         let shared = self.lock();
         let last = shared.segments.range(own).next_back();
         last.map_or(0, |(_, end)| *end)
+    }
+
+    /// Loses the last object with a follower's commits. Returns whether there was one.
+    pub(crate) fn lose_last_segment(&self) -> bool {
+        let mut shared = self.lock();
+        let Some((place, key, full)) = shared.last_segment.take() else {
+            return false;
+        };
+        shared.damaged_chains.insert(full, place.clone());
+        // An in-memory store completes every request immediately.
+        shared.buckets[&place].delete(&key).now_or_never().is_some()
+    }
+
+    /// Returns the fulls of the chains that have lost a segment, each with its bucket.
+    pub(crate) fn damaged_chains(&self) -> BTreeMap<String, String> {
+        self.lock().damaged_chains.clone()
     }
 
     /// Returns when a store of these collections last got an object that can make a later time

@@ -13,6 +13,8 @@ use crate::script::surely;
 const REPORTED: &str =
     "a commit that a follower reported as durable stays restorable until its chain expires";
 
+const HEALED: &str = "a followed chain replaces one that has lost a segment";
+
 /// The maximum number of followed chains to restore from each collection.
 const MAX_FOLLOWED_CHAINS: usize = 3;
 
@@ -32,12 +34,35 @@ impl Audit<'_> {
         Ok(())
     }
 
-    /// Returns a collection's followed chains that have not expired, each with the latest time that
+    /// Restores and compares the successor of each damaged chain.
+    pub(super) async fn restore_replacements(&mut self) -> Result<(), Failure> {
+        for (damaged, bucket) in self.script.sim_store.damaged_chains() {
+            let collection = format!("memory://{bucket}");
+            let mut intact = self.list_followed_chains(&collection).into_iter();
+            let restored = match intact.rfind(|(full, _)| *full > damaged) {
+                Some((full, until)) => {
+                    self.restore_log_at((&collection, &full), Hlc::at(until))
+                        .await?
+                }
+                None => Err(Fault::not_found("none follows it")),
+            };
+            if let Err(fault) = restored {
+                let seen = format!("{damaged} in {collection}: {fault}");
+                return Err(Failure::safety("D13", HEALED, seen));
+            }
+            self.script.progress.mark("damaged chains replaced");
+        }
+        Ok(())
+    }
+
+    /// Returns a collection's followed chains that are neither expired nor damaged, each with the latest time that
     /// all its members reported.
     pub(super) fn list_followed_chains(&self, collection: &str) -> Vec<(String, Timestamp)> {
         let expired = self.script.oracle.expired();
         let mut chains = self.script.steps.promises(|all| all.restorable(collection));
         chains.retain(|(full, _)| !expired.contains(&(collection.to_owned(), full.clone())));
+        let damaged = self.script.sim_store.damaged_chains();
+        chains.retain(|(full, _)| !damaged.contains_key(full));
         chains
     }
 

@@ -5,6 +5,7 @@ use holdfast_types::ErrorCode;
 
 use super::Audit;
 use crate::operator::EXCLUDED_TABLE;
+use crate::oracle::chain_of;
 use crate::outcome::Failure;
 use crate::places::{COLLECTION, LOG_COLLECTION};
 use crate::script::surely;
@@ -29,7 +30,9 @@ impl Audit<'_> {
 
     fn check_followers(&self) -> Result<(), Failure> {
         let code = ErrorCode::ChainRule.as_str();
-        for job in self.script.oracle.jobs() {
+        let damaged = self.script.sim_store.damaged_chains();
+        let jobs = self.script.oracle.jobs().into_iter();
+        for job in jobs.filter(|job| !damaged.contains_key(&chain_of(&job.path))) {
             if let Some(error) = job
                 .error
                 .filter(|error| job.kind == "FOLLOW" && error.code == code)

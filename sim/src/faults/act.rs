@@ -37,6 +37,8 @@ pub(crate) enum FaultAction {
     LoseConnections(u32),
     /// Drop all slots of the log-based server with this index.
     DropSlots(usize),
+    /// Make the store lose the newest segment with commits. Scripts only.
+    LoseSegment,
     /// Kill the current leader, and restart it after this time. Scripts only.
     CrashLeader(Duration),
     /// Cut the current leader off from the other coordinators for this time. Scripts only.

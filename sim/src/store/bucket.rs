@@ -144,6 +144,12 @@ impl Bucket {
         if is_segment && trace::now().saturating_sub(shared.last_command) > UNCOORDINATED {
             shared.lone_segments += 1;
         }
+        for (owner, end) in segments.iter().flatten() {
+            let has_commits = !shared.segments.contains(&(owner.clone(), *end));
+            if has_commits && let Some((full, _member)) = owner.rsplit_once('/') {
+                shared.last_segment = Some((self.place.clone(), location.clone(), full.to_owned()));
+            }
+        }
         shared.segments.extend(segments.into_iter().flatten());
         if key.ends_with(MANIFEST) {
             shared.manifests.insert(key.clone());

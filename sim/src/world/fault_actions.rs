@@ -55,6 +55,11 @@ impl World<'_> {
                     server.drop_slots();
                 }
             }
+            FaultAction::LoseSegment => {
+                if self.sim_store.lose_last_segment() {
+                    self.progress.mark("segments lost");
+                }
+            }
             FaultAction::Hold(host) => {
                 self.progress.mark("pauses of hosts");
                 for other in self.others(&host) {

@@ -19,6 +19,8 @@ pub(super) enum Event {
     ClockAhead,
     StoreHangs,
     NewStoreKey,
+    LostSegment,
+    TruncatedSegment,
     Switchover,
     Failover,
     LossyFailover,
@@ -30,11 +32,12 @@ pub(super) enum Event {
     EmptiedDatabase,
     Full,
     Deploy,
+    WeeksOfDeploys,
     Reconnection,
 }
 
 /// Every event, with its name and the party at fault. Routine work is nobody's fault.
-pub(super) const EVENTS: [(Event, &str, Option<Party>); 19] = [
+pub(super) const EVENTS: [(Event, &str, Option<Party>); 22] = [
     (Event::LeaderRestart, "leader-restart", Some(Party::Cluster)),
     (Event::Reboot, "reboot", Some(Party::Cluster)),
     (Event::LostDisk, "lost-disk", Some(Party::Cluster)),
@@ -42,6 +45,8 @@ pub(super) const EVENTS: [(Event, &str, Option<Party>); 19] = [
     (Event::ClockAhead, "clock-ahead", Some(Party::Clock)),
     (Event::StoreHangs, "store-hangs", Some(Party::Store)),
     (Event::NewStoreKey, "new-store-key", Some(Party::Store)),
+    (Event::LostSegment, "lost-segment", Some(Party::Store)),
+    (Event::TruncatedSegment, "cut-segment", Some(Party::Store)),
     (Event::Switchover, "switchover", Some(Party::Server)),
     (Event::Failover, "failover", Some(Party::Server)),
     (Event::LossyFailover, "lossy-failover", Some(Party::Server)),
@@ -53,6 +58,7 @@ pub(super) const EVENTS: [(Event, &str, Option<Party>); 19] = [
     (Event::EmptiedDatabase, "emptied", Some(Party::Server)),
     (Event::Full, "full", None),
     (Event::Deploy, "deploy", None),
+    (Event::WeeksOfDeploys, "weeks-of-deploys", None),
     (Event::Reconnection, "reconnection", None),
 ];
 

@@ -19,6 +19,9 @@ pub(super) const ALERT_GRACE: Duration = Duration::from_secs(25);
 /// The time for which a new leader waits for reports.
 pub(super) const NEW_LEADER_GRACE: Duration = Duration::from_secs(30);
 
+/// The time in which Holdfast must notice that the store has lost a segment.
+const LOSS_NOTICE: Duration = Duration::from_secs(60);
+
 /// The findings of a run. Each list must be empty, and each episode must have recovered.
 #[derive(Debug)]
 pub(super) struct Figures {
@@ -98,7 +101,10 @@ fn list_lags(records: &Records, limit: Duration) -> Vec<Range<Duration>> {
     let mut previous = Duration::ZERO;
     for restore in &records.restores {
         if let Some(oldest) = records.list_owed(restore).next() {
-            let start = previous.max(oldest.time + limit);
+            let losses = records.losses.iter();
+            let loss = losses.rev().find(|loss| **loss <= restore.started);
+            let noticed = loss.map(|loss| *loss + LOSS_NOTICE).unwrap_or_default();
+            let start = previous.max(oldest.time + limit).max(noticed);
             match periods.last_mut() {
                 Some(last) if last.end == start => last.end = restore.started,
                 _ if start < restore.started => periods.push(start..restore.started),

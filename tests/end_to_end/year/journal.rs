@@ -108,6 +108,8 @@ pub(super) struct Records {
     pub(super) alerts: Vec<Alert>,
     pub(super) faults: Vec<FaultPeriod>,
     pub(super) recoveries: Vec<Recovery>,
+    /// When the store lost a segment.
+    pub(super) losses: Vec<Duration>,
     /// The commits in other databases than the application's.
     pub(super) other_commits: Vec<Commit>,
     /// The orders that a failover has discarded. No restore owes them.

@@ -19,6 +19,8 @@ const REPLICA_LAG: Duration = Duration::from_secs(5);
 /// How far a provider's restore goes back.
 const PROVIDER_LAG: Duration = Duration::from_secs(20);
 
+const DAYS_OF_DEPLOYS: usize = 21;
+
 /// The cause of an event, while it lasts.
 enum Cause {
     StoppedNodes(Vec<usize>),
@@ -123,6 +125,14 @@ impl World {
                 self.store.replace_key();
                 Some(Cause::RevokedKey)
             }
+            Event::LostSegment => {
+                self.damage_segment(None)?;
+                None
+            }
+            Event::TruncatedSegment => {
+                self.damage_segment(Some("cut"))?;
+                None
+            }
             Event::Switchover => {
                 self.servers.primary.stop();
                 self.promote_with_slots();
@@ -168,6 +178,13 @@ impl World {
             Event::Full => Some(self.request_full()?),
             Event::Deploy => {
                 self.servers.application.deploy();
+                None
+            }
+            Event::WeeksOfDeploys => {
+                for _ in 0..DAYS_OF_DEPLOYS {
+                    self.servers.application.deploy();
+                    std::thread::sleep(Duration::from_secs(2));
+                }
                 None
             }
             Event::Reconnection => {
@@ -216,6 +233,19 @@ impl World {
                 })?;
             }
         }
+        Ok(())
+    }
+
+    /// Removes the next segment of the application's database, or replaces its content.
+    fn damage_segment(&self, content: Option<&str>) -> Result<(), String> {
+        let known = self.store.list_segments();
+        let key = wait_for("a segment is stored", STEP_TIMEOUT, || {
+            let mut keys = self.store.list_segments().into_iter();
+            keys.rfind(|key| !known.contains(key))
+        })?;
+        self.store.damage(&key, content);
+        let now = self.journal.now();
+        self.journal.lock().losses.push(now);
         Ok(())
     }
 

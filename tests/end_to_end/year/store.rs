@@ -77,6 +77,21 @@ impl Store {
         self.line.lead_to(self.key_proxy.port());
     }
 
+    /// Lists the keys of the segments that are not in a pack.
+    pub(super) fn list_segments(&self) -> Vec<String> {
+        let keys = self
+            .server
+            .versions(&self.bucket)
+            .into_iter()
+            .map(|(key, _)| key);
+        keys.filter(|key| key.ends_with(".hfl")).collect()
+    }
+
+    /// Removes an object, or replaces its content.
+    pub(super) fn damage(&self, key: &str, content: Option<&str>) {
+        self.server.damage(&self.bucket, key, content);
+    }
+
     /// Revokes the valid key, and makes the other one valid.
     pub(super) fn replace_key(&self) {
         let [first, second] = self.server.access_keys();

@@ -134,6 +134,10 @@ fn check_whole_system(steps: &mut Steps, root: &Path) -> Result<()> {
             "sim lone followers",
             "run --seeds 1..=1 --scenario lone-followers".to_owned(),
         ),
+        (
+            "sim lost objects",
+            "run --seeds 1..=1 --scenario lost-objects".to_owned(),
+        ),
     ] {
         steps.run(name, || sim::run_for_ci(&arguments))?;
     }

@@ -257,6 +257,22 @@ impl Seaweed {
         status.is_success()
     }
 
+    /// Removes an object, or replaces its content.
+    ///
+    /// # Panics
+    /// If the server refuses.
+    pub fn damage(&self, bucket: &str, key: &str, content: Option<&str>) {
+        let method = if content.is_some() {
+            Method::PUT
+        } else {
+            Method::DELETE
+        };
+        let mut change = request(method, &format!("{}/{bucket}/{key}", self.endpoint()));
+        *change.body_mut() = content.unwrap_or_default().to_owned().into();
+        let answer = send(change).expect("an answer");
+        assert!(answer.0.is_success(), "{answer:?}");
+    }
+
     /// Returns the URI of a collection in a bucket, with the user's keys. `more` contains
     /// additional parameters.
     #[must_use]
