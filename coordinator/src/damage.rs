@@ -3,7 +3,7 @@
 //! A follower looks for the log since the newest layer. The damage watch looks for the objects of the layers.
 
 use holdfast_collection::is_damage;
-use holdfast_ledger::{Action, Ledger, ScheduleRecord};
+use holdfast_ledger::{Action, Job, Ledger, ScheduleRecord};
 use holdfast_proto::v1;
 use holdfast_types::{
     ErrorCode, Fault, JobId, JobSpec, JobState, Millis, ScheduleId, ScheduleVerb, ScheduledLayer,
@@ -32,27 +32,35 @@ const POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// A chain: its collection, and the directory of its full.
 pub(crate) type ChainRef<'a> = (&'a str, &'a str);
 
-/// Returns the chains in which a job found damage, unless a later verification found them intact.
+/// Returns the chains in which a job found damage, unless a verification that began afterwards found them intact.
 pub(crate) fn damaged_chains(ledger: &Ledger) -> BTreeMap<ChainRef<'_>, JobId> {
-    let mut damaged = BTreeMap::new();
+    let mut damaged: BTreeMap<_, &Job> = BTreeMap::new();
     // The oldest job comes first.
     for job in ledger.jobs() {
         let spec: &JobSpec = job.spec();
+        let has_failed_with = |code| job.fault().is_some_and(|fault| fault.code == code);
         let has_found_damage = match spec {
             JobSpec::Verify(_) | JobSpec::CheckFiles(_) => !job.findings().is_empty(),
-            JobSpec::Follow(_) => job
-                .fault()
-                .is_some_and(|fault| fault.code == ErrorCode::ChainRule),
+            JobSpec::Follow(_) => has_failed_with(ErrorCode::ChainRule),
+            JobSpec::Restore(_) => has_failed_with(ErrorCode::Corrupted),
             _ => continue,
         };
         let chain = (spec.collection(), spec.chains().next().unwrap_or_default());
         if has_found_damage {
-            damaged.insert(chain, job.id());
-        } else if matches!(spec, JobSpec::Verify(_)) && job.state() == JobState::Succeeded {
+            damaged.insert(chain, job);
+        } else if matches!(spec, JobSpec::Verify(_))
+            && job.state() == JobState::Succeeded
+            && damaged
+                .get(&chain)
+                .is_some_and(|finder| finder.finished_at() <= Some(job.created_at()))
+        {
             damaged.remove(&chain);
         }
     }
     damaged
+        .into_iter()
+        .map(|(chain, job)| (chain, job.id()))
+        .collect()
 }
 
 /// Starts the damage watch of a leader term.

@@ -96,6 +96,8 @@ fn a_target_that_is_the_source_or_has_vanished_is_reported() {
     let second = shop.place.path("second");
     copy(&shop, &second).assert_ok();
     fs::remove_dir_all(&second).expect("removed");
+    assert_ends(&copy(&shop, &second), 5, "is its disk mounted?");
+    fs::create_dir_all(format!("{second}/metadata/index")).expect("a directory");
     assert_ends(&copy(&shop, &second), 8, "has vanished");
     copy(&shop, &second).assert_ok();
     verify(&second, &[]).assert_ok();

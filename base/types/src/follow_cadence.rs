@@ -18,6 +18,9 @@ pub struct FollowCadence {
 }
 
 impl FollowCadence {
+    /// How many of its last segments a check of the log looks for, if a database has not changed.
+    pub const QUIET_LOOKS: u16 = 2;
+
     /// The time that a pack of segments covers.
     pub const PACK_SPAN: Duration = Duration::from_secs(150);
 

@@ -1,6 +1,7 @@
 //! `holdfast backup`.
 
 mod following;
+mod mount_point;
 mod restore_line;
 mod scope;
 
@@ -161,6 +162,7 @@ async fn run_here(
         .map(CollectionArg::uri)
         .collect::<Result<_, _>>()?;
     let into = first_and_others(into);
+    mount_point::refuse_bare(context, &into.0).await?;
     let place = place_of(&into.0);
     let mut job = vec!["backup", server.job_key.as_str(), place.as_str()];
     let named = server.database.as_deref().filter(|_| !is_whole);

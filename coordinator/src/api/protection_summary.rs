@@ -4,7 +4,7 @@ use futures::{StreamExt, stream};
 use holdfast_collection::{CollectionStore, ProtectionEvent, ProtectionRecord};
 use holdfast_keys::KeyRing;
 use holdfast_proto::v1;
-use holdfast_types::{Fault, LayerPath, ScheduleId, SourceName, Target, Timestamp};
+use holdfast_types::{ErrorCode, Fault, LayerPath, ScheduleId, SourceName, Target, Timestamp};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
@@ -72,6 +72,9 @@ pub(super) async fn summarise(
                 });
             }
             ProtectionEvent::Damage { chain, job } if time < period.end => {
+                if summary.damage.iter().any(|known| known.chain == chain) {
+                    continue;
+                }
                 summary.damage.push(v1::RecordedDamage {
                     time: time.to_string(),
                     chain,
@@ -148,6 +151,10 @@ async fn find_names(
         return Ok(known);
     }
     let store = open_chain(core, store, full, keys).await?.store;
-    let manifest = store.load_layer(&LayerPath::full(full)).await?.manifest;
-    Ok(Some((manifest.source, manifest.target)))
+    match store.load_layer(&LayerPath::full(full)).await {
+        Ok(layer) => Ok(Some((layer.manifest.source, layer.manifest.target))),
+        // The report of a damaged collection matters most.
+        Err(fault) if matches!(fault.code, ErrorCode::NotFound | ErrorCode::Corrupted) => Ok(None),
+        Err(fault) => Err(fault),
+    }
 }

@@ -23,6 +23,10 @@ pub(super) async fn list(
     let until = read_time("until", &request.until)?.unwrap_or(Timestamp::MAX);
     let collection = Collection::to_restore(core, &request.collection, &[])?;
     let store = core.open_existing(&collection).await?;
+    if core.has_backups_in(&collection.to_string()) {
+        core.bounded(format!("listing {collection}"), store.check_mounted())
+            .await?;
+    }
     // A test may have ended a moment ago. The report must work on a store that takes no writes.
     if let Err(fault) = complete_records(core, &collection.to_string()).await {
         tracing::debug!(%collection, %fault, "a report may lack the last restore tests");

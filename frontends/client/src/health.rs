@@ -249,7 +249,7 @@ impl Health {
                 let part_name = part_name(name, part);
                 if part.damaged_job != 0 {
                     found.critical(
-                        format!("the newest backup of {part_name} is damaged"),
+                        format!("the newest backup of {part_name} is damaged in its store"),
                         format!(
                             "holdfast job show {}; a new full backup mends that, and a schedule takes it by itself",
                             part.damaged_job

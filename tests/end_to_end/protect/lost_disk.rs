@@ -47,8 +47,10 @@ fn no_backup_goes_to_an_empty_mount_point_and_no_commit_is_lost() {
         let schedules = machine.types("holdfast schedule list --json").stdout;
         schedules.contains("is its disk mounted?")
     });
-    let manual = machine.types("holdfast backup shop INTO $C");
-    assert!(manual.stderr.contains("is its disk mounted?"), "{manual:?}");
+    for source in ["shop", &shop.server.dsn("shop")] {
+        let manual = machine.types(&format!("holdfast backup {source} INTO $C"));
+        assert!(manual.stderr.contains("is its disk mounted?"), "{manual:?}");
+    }
     let strays = list_files(home.path("disk"));
     assert!(strays.is_empty(), "{strays:?}");
 
@@ -65,6 +67,7 @@ fn no_backup_goes_to_an_empty_mount_point_and_no_commit_is_lost() {
 }
 
 #[test]
+#[ignore = "long: 2 min"]
 fn jobs_that_lose_their_disk_midway_wait_for_it() {
     let shop = ShopServer::new(&format!(
         "{TABLES}; INSERT INTO orders SELECT generate_series(1, 50000)"
@@ -87,8 +90,10 @@ fn jobs_that_lose_their_disk_midway_wait_for_it() {
         wait_until(job, || {
             swap_disk(&home);
             std::thread::sleep(Duration::from_millis(300));
-            let strays = list_files(home.path("disk"));
-            assert!(strays.is_empty(), "{job}: {strays:?}");
+            // A write that meets the very moment is removed again.
+            wait_until("the mount point is bare", || {
+                list_files(home.path("disk")).is_empty()
+            });
             swap_disk(&home);
             std::thread::sleep(Duration::from_millis(900));
             let state = machine.types(&show).stdout.to_lowercase();

@@ -77,6 +77,36 @@ fn a_lost_or_truncated_segment_starts_a_new_chain() {
 }
 
 #[test]
+fn a_loss_that_a_follower_or_a_restore_test_meets_starts_a_new_chain() {
+    let shop = ShopServer::new(ORDERS);
+    let home = TestDirectory::create();
+    let collection = home.path("backups/shop");
+    let machine = Machine::new(&home, &collection);
+    let line = machine.protect_at(&shop.server.dsn("shop"), "--recovery-point 1s");
+    machine.expect(&line, 0, "shop is protected");
+    // An earlier verification says nothing about a later loss.
+    machine.types("holdfast verify shop").assert_ok();
+    machine
+        .types("holdfast backup shop INTO $C --append && rm -r $C/incrementals")
+        .assert_ok();
+    machine.lose_power();
+    machine.types("holdfast protect --data-dir one").assert_ok();
+    wait_for_new_chain(&machine, 2);
+
+    std::fs::write(
+        find_largest(&collection, &machine.list_chains()[1], ".hft"),
+        "cut",
+    )
+    .expect("the damage");
+    machine.types("holdfast schedule prove shop");
+    wait_until("a full follows", || machine.list_chains().len() == 3);
+    wait_until("the report has both losses", || {
+        let report = machine.types("holdfast backups report shop").stdout;
+        report.matches("lost objects:").count() == 2
+    });
+}
+
+#[test]
 fn a_lost_object_of_the_full_is_found_within_a_day() {
     let shop = ShopServer::new(ORDERS);
     let home = TestDirectory::create();

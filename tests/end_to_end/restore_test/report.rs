@@ -143,7 +143,26 @@ async fn a_year_of_tests_is_reported_alike_without_the_cluster() {
             until,
         ])
     };
-    assert_eq!(report().stdout, with_cluster);
+    let without_names = |report: &str| {
+        let words = report.lines().skip(1).flat_map(str::split_whitespace);
+        let kept: Vec<_> = words
+            .filter(|word| *word != "bank" && !word.starts_with('#'))
+            .collect();
+        kept.join(" ")
+    };
+    let alone = report().stdout;
+    assert_eq!(without_names(&alone), without_names(&with_cluster));
+    assert!(!alone.contains("bank"), "{alone}");
+    // The key opens no manifest, because all are lost.
+    run(&[
+        "backups",
+        "report",
+        &collection,
+        "--local",
+        "--passphrase-file",
+        &file,
+    ])
+    .assert_ok();
 
     let records = list_record_files(&cluster);
     for record in &records {

@@ -33,8 +33,8 @@ use holdfast_collection::CollectionStore;
 use holdfast_proto::LeaseReportBody;
 use holdfast_source::{LoggedSource, Source};
 use holdfast_types::{
-    BackupSpec, DEFAULT_POINT_BUDGET, DatabaseName, Fault, FollowCadence, Hlc, HoldId, HoldUse,
-    LayerPath, LogReport, MemberName, Millis, Relation, RelationId, Timestamp,
+    BackupSpec, DEFAULT_POINT_BUDGET, DatabaseName, ErrorCode, Fault, FollowCadence, Hlc, HoldId,
+    HoldUse, LayerPath, LogReport, MemberName, Millis, Relation, RelationId, Timestamp,
 };
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -281,7 +281,16 @@ impl MemberFollower<'_> {
 
     async fn load(&self, path: &LayerPath) -> Result<BaseLayer, Fault> {
         let name = self.name;
-        let layer = self.store.load_layer(path).await?;
+        let layer = self
+            .store
+            .load_layer(path)
+            .await
+            .map_err(|fault| match fault.code {
+                ErrorCode::NotFound | ErrorCode::Corrupted => {
+                    self.store.chain_gone_error(&path.full)
+                }
+                _ => fault,
+            })?;
         let manifest = &layer.manifest;
         let mut members = (0u16..).zip(&manifest.members);
         let Some((member, own)) = members.find(|(_, member)| member.name == *name) else {

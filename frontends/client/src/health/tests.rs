@@ -224,7 +224,7 @@ fn every_problem_is_named_with_what_helps() {
         (
             |health| health.sources[0].protection[0].damaged_job = 8,
             Level::Critical,
-            "the newest backup of source bank is damaged",
+            "the newest backup of source bank is damaged in its store",
             "holdfast job show 8",
         ),
         (

@@ -60,9 +60,14 @@ impl StoreRequests {
         let listings = 2.0 * count_in_month(FollowCadence::LISTING_INTERVAL);
         // Each lists the segments, and looks for their description.
         let log_checks = f64::from(changing) * count_in_month(cadence.between_log_checks());
+        let looks = f64::from(quiet * changing.min(1)) * f64::from(FollowCadence::QUIET_LOOKS);
+        let quiet_checks = looks * count_in_month(cadence.between_log_checks());
         Self {
             writes: f64::from(changing) * segments + of_quiet + marks + listings + log_checks,
-            reads: count_in_month(cadence.between_requests()) + 4.0 * checks + log_checks,
+            reads: count_in_month(cadence.between_requests())
+                + 4.0 * checks
+                + log_checks
+                + quiet_checks,
         }
     }
 

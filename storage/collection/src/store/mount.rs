@@ -144,25 +144,36 @@ struct MountedStore {
 }
 
 impl MountedStore {
-    async fn check(&self) -> Result<()> {
+    /// Fails if the disk is away. Otherwise returns whether the directory has the pointers to its fulls.
+    async fn check(&self) -> Result<bool> {
         let objects = &self.store.objects;
-        let metadata = Path::from(layout::METADATA);
-        if has_traces(&objects.list_with_delimiter(Some(&metadata)).await?) {
-            return Ok(());
+        let metadata = objects
+            .list_with_delimiter(Some(&Path::from(layout::METADATA)))
+            .await?;
+        if has_traces(&metadata) {
+            return Ok(metadata
+                .common_prefixes
+                .contains(&Path::from(layout::LATEST)));
         }
-        if let Some(chain) = &self.chain
-            && !objects
-                .list_with_delimiter(Some(chain))
-                .await?
-                .objects
-                .is_empty()
-        {
-            return Ok(());
+        match &self.chain {
+            Some(chain)
+                if !objects
+                    .list_with_delimiter(Some(chain))
+                    .await?
+                    .objects
+                    .is_empty() =>
+            {
+                Ok(false)
+            }
+            _ => Err(self.absence_error()),
         }
-        Err(Error::Generic {
+    }
+
+    fn absence_error(&self) -> Error {
+        Error::Generic {
             store: "LocalFileSystem",
             source: self.store.uri.unmounted_error().into(),
-        })
+        }
     }
 
     /// Runs a call between two checks, because the disk may come or go meanwhile.
@@ -180,16 +191,19 @@ impl MountedStore {
         location: &Path,
         call: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        self.check().await?;
+        let had_pointers = self.check().await?;
         let result = call.await;
-        if let Err(absence) = self.check().await {
-            if result.is_ok() {
-                // It is not found if it is on the disk.
-                let _ = self.store.objects.delete(location).await;
-            }
-            return Err(absence);
+        let absence = match self.check().await {
+            // The new object may itself be the only trace.
+            Ok(false) if had_pointers => self.absence_error(),
+            Ok(_) => return result,
+            Err(absence) => absence,
+        };
+        if result.is_ok() {
+            // It is not found if it is on the disk.
+            let _ = self.store.objects.delete(location).await;
         }
-        result
+        Err(absence)
     }
 }
 

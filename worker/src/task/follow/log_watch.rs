@@ -1,9 +1,10 @@
 //! Notices that the store has lost a part of one database's log. No restore gets past such a hole, so the chain ends.
 //!
-//! Only the log after the newest layer counts, and only once it has a change. So an idle database costs no request.
+//! Only the log after the newest layer counts. Until it has a change, only its last segments are looked for, and only
+//! those that advance in the server's log. So an idle server costs no request.
 
 use holdfast_collection::DatabaseLog;
-use holdfast_types::{ByteCount, Fault, ObjectRef, SegmentId, Timestamp};
+use holdfast_types::{ByteCount, Fault, FollowCadence, ObjectRef, SegmentId, Timestamp};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
@@ -97,10 +98,13 @@ impl LogWatch {
         let mut objects = BTreeMap::new();
         {
             let all = self.segments.lock();
-            if !all.values().any(|segment| segment.has_changes) {
-                return Ok(None);
-            }
-            for segment in all.values().take_while(|segment| !queue.has(segment.id)) {
+            let has_changes = all.values().any(|segment| segment.has_changes);
+            let stored = all.values().take_while(|segment| !queue.has(segment.id));
+            let recent = all.len().saturating_sub(FollowCadence::QUIET_LOOKS.into());
+            let is_due = |(index, segment): &(usize, &WatchedSegment)| {
+                has_changes || (*index >= recent && segment.id.start < segment.id.end)
+            };
+            for (_, segment) in stored.enumerate().filter(is_due) {
                 segments.push((segment.id, segment.length));
                 objects.extend(
                     segment
