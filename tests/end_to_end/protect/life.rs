@@ -266,7 +266,7 @@ fn a_second_run_renews_the_password_and_changes_the_running_follower() {
             machine.protect(&server, options)
         )
     };
-    machine.expect(&protect("first", "--dry-run"), 0, "keep a second login");
+    machine.expect(&protect("first", "--dry-run"), 0, "GRANT \"app\"");
     machine.expect(&protect("first", ""), 0, "shop is protected");
     let other = protect("first", "--name other --ignore-existing-backups");
     machine.expect(&other, 4, "a collection of its own");

@@ -100,9 +100,19 @@ fn a_loss_that_a_follower_or_a_restore_test_meets_starts_a_new_chain() {
     .expect("the damage");
     machine.types("holdfast schedule prove shop");
     wait_until("a full follows", || machine.list_chains().len() == 3);
-    wait_until("the report has both losses", || {
+
+    // A follower that starts reads the newest layer's catalog.
+    wait_until("the new chain is followed", || {
+        machine.types("holdfast point add third").code == 0
+    });
+    let third = machine.list_chains()[2].replace('"', "");
+    machine.lose_power();
+    let cut = format!("find $C -path '*{third}*' -name '*.hfc' -exec truncate -s 50 {{}} +");
+    machine.types(&format!("{cut} && holdfast protect --data-dir one"));
+    wait_until("a full follows", || machine.list_chains().len() == 4);
+    wait_until("the report has all losses", || {
         let report = machine.types("holdfast backups report shop").stdout;
-        report.matches("lost objects:").count() == 2
+        report.matches("lost objects:").count() == 3
     });
 }
 

@@ -1,11 +1,14 @@
 //! Ends the followers whose chains have lost objects. Their schedules then [start new chains](crate::damage).
 
 use holdfast_ledger::Job;
-use holdfast_types::{ErrorCode, Fault, HoldId, HoldUse, JobId, JobSpec, JobState, Party};
+use holdfast_types::{ErrorCode, Fault, HoldId, HoldUse, JobId, JobSpec, JobState, Millis, Party};
 
 use super::give_up;
 use crate::core::Core;
 use crate::jobs::backup::finisher::fail_job;
+
+/// How long a follower must have missed an object before its chain ends.
+const SURE_AFTER: Millis = Millis(5_000);
 
 /// A chain that its follower has not found whole.
 struct LostChain {
@@ -23,12 +26,23 @@ impl LostChain {
             return None;
         };
         let outage = job.outages().iter().find(|outage| {
-            outage.fault.code == ErrorCode::ChainRule && matches!(outage.party, Party::Store(_))
+            let is_lost = match outage.fault.code {
+                ErrorCode::ChainRule => true,
+                // One attempt may only have met a compaction.
+                ErrorCode::Corrupted | ErrorCode::NotFound => {
+                    outage.failed_at.since(outage.since) >= SURE_AFTER
+                }
+                _ => false,
+            };
+            is_lost && matches!(outage.party, Party::Store(_))
         })?;
         Some(Self {
             follower: job.id(),
             hold: *hold,
-            fault: outage.fault.clone(),
+            fault: Fault {
+                code: ErrorCode::ChainRule,
+                ..outage.fault.clone()
+            },
         })
     }
 }
