@@ -74,7 +74,7 @@ impl<'a> ChainEnds<'a> {
             record.layer == ScheduledLayer::Incremental || record.partner.is_none();
         if let Some(job) = self.find_damage(record).filter(|_| continues_chain) {
             return Some(format!(
-                "job {job} has found that the chain has lost objects"
+                "job {job} has found that the store has lost objects"
             ));
         }
         let needs_chain = match record.layer {

@@ -47,6 +47,8 @@ fn no_backup_goes_to_an_empty_mount_point_and_no_commit_is_lost() {
         let schedules = machine.types("holdfast schedule list --json").stdout;
         schedules.contains("is its disk mounted?")
     });
+    // A write that met the unmount leaves these directories.
+    machine.types("mkdir -p $C/metadata").assert_ok();
     for source in ["shop", &shop.server.dsn("shop")] {
         let manual = machine.types(&format!("holdfast backup {source} INTO $C"));
         assert!(manual.stderr.contains("is its disk mounted?"), "{manual:?}");

@@ -19,8 +19,8 @@ pub(super) const ALERT_GRACE: Duration = Duration::from_secs(25);
 /// The time for which a new leader waits for reports.
 pub(super) const NEW_LEADER_GRACE: Duration = Duration::from_secs(30);
 
-/// The time in which Holdfast must notice that the store has lost a segment.
-const LOSS_NOTICE: Duration = Duration::from_secs(60);
+/// The time in which Holdfast must notice that the store has lost a segment, or replace it with a pack.
+const LOSS_NOTICE: Duration = Duration::from_secs(160);
 
 /// The findings of a run. Each list must be empty, and each episode must have recovered.
 #[derive(Debug)]
@@ -101,8 +101,11 @@ fn list_lags(records: &Records, limit: Duration) -> Vec<Range<Duration>> {
     let mut previous = Duration::ZERO;
     for restore in &records.restores {
         if let Some(oldest) = records.list_owed(restore).next() {
+            // A loss also meets a restore that has just begun.
             let losses = records.losses.iter();
-            let loss = losses.rev().find(|loss| **loss <= restore.started);
+            let loss = losses
+                .rev()
+                .find(|loss| **loss <= restore.started + GREEN_LIMIT);
             let noticed = loss.map(|loss| *loss + LOSS_NOTICE).unwrap_or_default();
             let start = previous.max(oldest.time + limit).max(noticed);
             match periods.last_mut() {

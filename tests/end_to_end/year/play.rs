@@ -11,7 +11,7 @@ use super::journal::{Commit, FaultPeriod, Recovery, RecoveryTimes, SHOP};
 use super::plan::Episode;
 use super::recovery::wait_for;
 use super::servers::drop_slots;
-use super::world::{COLLECTION, FILL_ARCHIVE, RECOVERY_POINT, World};
+use super::world::{COLLECTION, FILL_ARCHIVE, World};
 
 const CLOCK_OFFSET: Duration = Duration::from_secs(600);
 /// The commits of this time are lost in a lossy failover.
@@ -236,10 +236,8 @@ impl World {
         Ok(())
     }
 
-    /// Removes the next segment of the application's database, or replaces its content.
+    /// Removes one of the next segments, or replaces its content.
     fn damage_segment(&self, content: Option<&str>) -> Result<(), String> {
-        // By then, the application's database has more segments than the quiet ones.
-        std::thread::sleep(2 * RECOVERY_POINT);
         let known = self.store.list_segments();
         let key = wait_for("a segment is stored", STEP_TIMEOUT, || {
             let mut keys = self.store.list_segments().into_iter();

@@ -5,7 +5,6 @@ use holdfast_store_testing::{Act, Behaviour, Proxy as HttpProxy, Seaweed, Seawee
 use http::StatusCode;
 use http::header::AUTHORIZATION;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::network::TEST_ADDRESS;
@@ -78,20 +77,14 @@ impl Store {
         self.line.lead_to(self.key_proxy.port());
     }
 
-    /// Lists the keys of the segments of the database that has the most.
+    /// Lists the keys of the segments.
     pub(super) fn list_segments(&self) -> Vec<String> {
         let keys = self
             .server
             .versions(&self.bucket)
             .into_iter()
             .map(|(key, _)| key);
-        let mut logs: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for key in keys.filter(|key| key.ends_with(".hfl")) {
-            // A key ends with the chain, the database, the hour and the name.
-            let database = key.rsplit('/').nth(2).unwrap_or_default();
-            logs.entry(database.to_owned()).or_default().push(key);
-        }
-        logs.into_values().max_by_key(Vec::len).unwrap_or_default()
+        keys.filter(|key| key.ends_with(".hfl")).collect()
     }
 
     /// Removes an object, or replaces its content.

@@ -9,14 +9,15 @@ use std::time::Duration;
 use crate::context::Context;
 
 /// A cluster that is down must not delay the backup for long.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(3);
+const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
 
-/// Fails if `into` is a directory without a collection, and a schedule of the cluster has backups there.
+/// Fails if `into` is a directory without an index of backups, and a schedule of the cluster has backups there.
 pub(super) async fn refuse_bare(context: &Context, into: &str) -> Result<(), Fault> {
     let Ok(Reference::Store(uri)) = into.parse() else {
         return Ok(());
     };
-    let is_bare = uri.scheme() == Scheme::File && !Path::new(uri.place()).join("metadata").exists();
+    let is_bare =
+        uri.scheme() == Scheme::File && !Path::new(uri.place()).join("metadata/index").exists();
     if !is_bare || !context.may_have_cluster().await {
         return Ok(());
     }
