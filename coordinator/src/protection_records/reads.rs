@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::access::call;
 use crate::core::Core;
 
-/// A restore waits no longer for its record. Its store may take no writes.
+/// The longest time that a restore waits for its record, because its store may take no writes.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The length at which a list of names is replaced by their number.
