@@ -144,7 +144,8 @@ async fn check_chain(core: &Core, schedule: &ScheduleRecord, full: &str) -> Resu
     match Box::pin(submit_verify(core, verification)).await {
         // No job can begin without the chain's manifests.
         Err(fault) if is_damage(&fault) || fault.code == ErrorCode::ChainRule => {
-            let (schedule, verb) = (schedule.id, ScheduleVerb::RunNow);
+            let schedule = schedule.id;
+            let verb = ScheduleVerb::RunNow;
             core.replica
                 .make(Action::ControlSchedule { schedule, verb })
                 .await

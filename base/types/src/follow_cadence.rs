@@ -11,6 +11,9 @@ const LONGEST_PERIOD: Millis = Millis(60_000);
 /// From this period on, half of it is enough to read and store a segment.
 const AMPLE_PERIOD: Duration = Duration::from_secs(10);
 
+/// The longest time for which nobody looks for the log of a database that has not changed.
+const LONGEST_UNCHECKED: Duration = Duration::from_secs(90);
+
 /// The intervals that keep a recovery point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FollowCadence {
@@ -18,9 +21,6 @@ pub struct FollowCadence {
 }
 
 impl FollowCadence {
-    /// How many of its last segments a check of the log looks for, if a database has not changed.
-    pub const QUIET_LOOKS: u16 = 2;
-
     /// The time that a pack of segments covers.
     pub const PACK_SPAN: Duration = Duration::from_secs(150);
 
@@ -92,6 +92,15 @@ impl FollowCadence {
     #[must_use]
     pub fn between_log_checks(self) -> Duration {
         self.between_checks().min(LONGEST_PERIOD.into())
+    }
+
+    /// Returns in which of those checks a database takes part that has not changed: in every first, second or third.
+    #[must_use]
+    pub fn log_checks_per_quiet_check(self) -> u32 {
+        let between = self.between_log_checks();
+        (2..=3)
+            .rfind(|checks| between * *checks <= LONGEST_UNCHECKED)
+            .unwrap_or(1)
     }
 
     /// Returns how long a round waits for its point, and a pack of quiet segments for the other

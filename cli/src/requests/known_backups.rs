@@ -30,7 +30,8 @@ pub(crate) async fn find_collection(
     as_of: Option<AsOf>,
     option: Option<&str>,
 ) -> Result<Vec<String>, Fault> {
-    let (schedules, sources) = (api.list_schedules().await?, api.list_sources().await?);
+    let schedules = api.list_schedules().await?;
+    let sources = api.list_sources().await?;
     let mut known = list_locations(schedules, sources, target);
     let at = as_of.and_then(|as_of| as_of.instant(context.env.clock.now()).ok());
     if let (Some(at), [_, _, ..]) = (at, known.as_slice()) {

@@ -68,7 +68,8 @@ impl ProtectionReport {
         }
         facts.push(("achieved", self.describe_achievement()));
         for gap in &own.unprotected {
-            let (since, until) = (show_time(&gap.since), show_time(&gap.until));
+            let since = show_time(&gap.since);
+            let until = show_time(&gap.until);
             facts.push((
                 "unprotected",
                 format!("from {since} to {until} ({})", measure(gap).in_words()),
@@ -86,7 +87,7 @@ impl ProtectionReport {
             facts.push((
                 "lost objects",
                 format!(
-                    "in the chain {}, found at {time} by job {}",
+                    "in the chain {}, found at {time} by job {}; times before the next full may be lost",
                     damage.chain, damage.job
                 ),
             ));

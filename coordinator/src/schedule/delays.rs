@@ -53,7 +53,8 @@ impl EarlierPair {
             self.has_recovery_point && !has_follower
         };
         let mut waiting: BTreeMap<Event, Vec<String>> = BTreeMap::new();
-        let (mut needs_incremental, mut has_moved) = (false, false);
+        let mut needs_incremental = false;
+        let mut has_moved = false;
         for difference in settings.compare_with(self.settings.as_ref()).differences {
             let name = difference.setting;
             has_moved |= name == "into" && self.settings.is_some();

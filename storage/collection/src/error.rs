@@ -196,6 +196,19 @@ pub fn is_damage(fault: &Fault) -> bool {
     )
 }
 
+/// Turns an error about one object into one that calls its chain damaged, with the way out.
+#[must_use]
+pub fn as_damage(fault: Fault) -> Fault {
+    let damage = Fault {
+        code: ErrorCode::Corrupted,
+        ..fault
+    };
+    damage.hint(
+        "`holdfast verify` finds all damaged objects of a chain; restore from a copy or an \
+         older chain, and take a new full backup",
+    )
+}
+
 /// Returns the I/O error behind a store's error, if there is one.
 pub(crate) fn io_error(error: &Error) -> Option<&io::Error> {
     let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error);

@@ -68,7 +68,7 @@ pub use backup_id::BackupId;
 pub use census::{Census, DatabaseCensus, MemberCensus};
 pub use claim::Claim;
 pub use copy::{ChainCopier, LogScan, LogToCopy, ObjectToCopy};
-pub use error::is_damage;
+pub use error::{as_damage, is_damage};
 pub use expiry::{ExpiryMark, ExpiryReport, UnfinishedLayer};
 pub use followers::{FollowerDismissal, FollowerMark};
 pub use holdfast_http::{Stall, unless_stalled};

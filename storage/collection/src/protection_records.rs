@@ -158,7 +158,8 @@ impl CollectionStore {
         &self,
         name: &ProtectionRecordName,
     ) -> Result<ProtectionRecord, Fault> {
-        let (at, store) = (name.key(), self.default_store());
+        let at = name.key();
+        let store = self.default_store();
         let read = || async { ProtectionRecord::decode(&store.get_once(&at, None).await?) };
         let record = store.retrying(read).await?;
         if record.encode()?.0 != *name {

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use crate::cloud::advise_on_fixed_token;
 use crate::deadline::{CALL_DEADLINE, within};
-use crate::error::{REMOVING, is_transient_store_error, of_store};
+use crate::error::{REMOVING, as_damage, is_transient_store_error, of_store};
 use crate::open_calls::{OpenCall, OpenCalls};
 use crate::placement::Placements;
 use crate::provider::StoreProvider;
@@ -531,10 +531,7 @@ impl CollectionStore {
 
 /// Builds the error for an object that does not match its manifest.
 pub(crate) fn damaged(at: &Path, why: &str) -> Fault {
-    Fault::corrupted(format!("object {at} is damaged: {why}")).hint(
-        "`holdfast verify` finds all damaged objects of a chain; restore from a copy or an \
-             older chain, and take a new full backup",
-    )
+    as_damage(Fault::corrupted(format!("object {at} is damaged: {why}")))
 }
 
 /// Checks that an object has the expected length.

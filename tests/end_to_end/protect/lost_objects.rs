@@ -77,6 +77,33 @@ fn a_lost_or_truncated_segment_starts_a_new_chain() {
 }
 
 #[test]
+fn a_lost_segment_of_a_database_that_has_not_changed_starts_a_new_chain() {
+    let shop = ShopServer::new(ORDERS);
+    let home = TestDirectory::create();
+    let collection = home.path("backups/shop");
+    let machine = Machine::new(&home, &collection);
+    machine.protect_quickly(&shop.server, "");
+    // Another database makes the server's log advance.
+    let advance = |name: &str| {
+        shop.server
+            .psql("postgres", &format!("CREATE TABLE {name} ()"));
+        machine
+            .types(&format!("holdfast point add {name}"))
+            .assert_ok();
+    };
+    advance("one");
+    let mut early = list_files(&collection);
+    early.retain(|file| file.extension().is_some_and(|ending| ending == "hfl"));
+    for name in ["two", "three", "four"] {
+        advance(name);
+    }
+    for segment in early {
+        std::fs::remove_file(segment).expect("the damage");
+    }
+    wait_for_new_chain(&machine, 2);
+}
+
+#[test]
 fn a_loss_that_a_follower_or_a_restore_test_meets_starts_a_new_chain() {
     let shop = ShopServer::new(ORDERS);
     let home = TestDirectory::create();
@@ -93,11 +120,13 @@ fn a_loss_that_a_follower_or_a_restore_test_meets_starts_a_new_chain() {
     machine.types("holdfast protect --data-dir one").assert_ok();
     wait_for_new_chain(&machine, 2);
 
-    std::fs::write(
-        find_largest(&collection, &machine.list_chains()[1], ".hft"),
-        "cut",
-    )
-    .expect("the damage");
+    std::fs::remove_file(find_largest(&collection, &machine.list_chains()[1], ".hft"))
+        .expect("the damage");
+    let alone = format!(
+        "HOLDFAST_COORDINATOR= holdfast restore $C --passphrase-file holdfast-shop.passphrase --to {}",
+        shop.server.dsn("copy")
+    );
+    machine.expect(&alone, 6, "`holdfast verify` finds all damaged objects");
     machine.types("holdfast schedule prove shop");
     wait_until("a full follows", || machine.list_chains().len() == 3);
 

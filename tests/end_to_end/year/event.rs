@@ -15,6 +15,7 @@ pub(super) enum Event {
     LeaderRestart,
     Reboot,
     LostDisk,
+    FullDisks,
     CutOffLeader,
     ClockAhead,
     StoreHangs,
@@ -37,10 +38,11 @@ pub(super) enum Event {
 }
 
 /// Every event, with its name and the party at fault. Routine work is nobody's fault.
-pub(super) const EVENTS: [(Event, &str, Option<Party>); 22] = [
+pub(super) const EVENTS: [(Event, &str, Option<Party>); 23] = [
     (Event::LeaderRestart, "leader-restart", Some(Party::Cluster)),
     (Event::Reboot, "reboot", Some(Party::Cluster)),
     (Event::LostDisk, "lost-disk", Some(Party::Cluster)),
+    (Event::FullDisks, "full-disks", Some(Party::Cluster)),
     (Event::CutOffLeader, "cut-off-leader", Some(Party::Cluster)),
     (Event::ClockAhead, "clock-ahead", Some(Party::Clock)),
     (Event::StoreHangs, "store-hangs", Some(Party::Store)),
@@ -97,7 +99,7 @@ impl Event {
         let runs_alone = |event| {
             matches!(
                 event,
-                Self::Upgrade | Self::NewDatabase | Self::EmptiedDatabase
+                Self::Upgrade | Self::FullDisks | Self::NewDatabase | Self::EmptiedDatabase
             )
         };
         // These wait for a cluster that works.

@@ -19,8 +19,8 @@ pub(super) const ALERT_GRACE: Duration = Duration::from_secs(25);
 /// The time for which a new leader waits for reports.
 pub(super) const NEW_LEADER_GRACE: Duration = Duration::from_secs(30);
 
-/// The time in which Holdfast must notice that the store has lost a segment, or replace it with a pack.
-const LOSS_NOTICE: Duration = Duration::from_secs(160);
+/// The time in which Holdfast must notice that the store has lost a segment, even one of a quiet database.
+const LOSS_NOTICE: Duration = Duration::from_secs(100);
 
 /// The findings of a run. Each list must be empty, and each episode must have recovered.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 use holdfast_client::{ClientOptions, GrpcClient};
 use holdfast_env::Env;
 use holdfast_node::{ClusterKey, Tls};
-use holdfast_tests::{Output, Process, holdfast_binary, run};
+use holdfast_tests::{Output, Process, SmallDisk, holdfast_binary, run};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
@@ -13,6 +13,8 @@ use crate::fake_clock::FakeClock;
 
 pub(super) const NODE_COUNT: u8 = 3;
 
+const DISK_BYTES: usize = 640 << 20;
+
 /// How long an operator repeats a command that fails.
 const COMMAND_LIMIT: Duration = Duration::from_secs(120);
 
@@ -21,7 +23,8 @@ const COMMAND_LIMIT: Duration = Duration::from_secs(120);
 pub(super) struct Node {
     pub(super) process: Process,
     pub(super) namespace: Namespace,
-    /// The machine's disk.
+    pub(super) disk: SmallDisk,
+    /// The node's files on that disk.
     data: PathBuf,
     clock: FakeClock,
 }
@@ -77,7 +80,8 @@ impl Nodes {
     }
 
     fn start_node(&self, id: u8, namespace: Namespace, tools: &Path) -> Node {
-        let data = self.directory.path().join(format!("data{id}"));
+        let [disk] = SmallDisk::mount_all([DISK_BYTES]).expect("the year runs as root");
+        let data = disk.path().join("data");
         let clock = FakeClock::create(self.directory.path().join(format!("clock{id}")));
         let mut arguments = vec![namespace.nsenter_option(), "env".to_owned()];
         let variables = clock.list_variables().into_iter();
@@ -99,6 +103,7 @@ impl Nodes {
         Node {
             process: Process::start_binary(nsenter, &name, self.directory.path(), arguments),
             namespace,
+            disk,
             data,
             clock,
         }

@@ -19,6 +19,9 @@ const REPLICA_LAG: Duration = Duration::from_secs(5);
 /// How far a provider's restore goes back.
 const PROVIDER_LAG: Duration = Duration::from_secs(20);
 
+/// What a full disk has left. A coordinator keeps more than that in reserve.
+const LAST_FREE_BYTES: usize = 100 << 20;
+
 const DAYS_OF_DEPLOYS: usize = 21;
 
 /// The cause of an event, while it lasts.
@@ -26,6 +29,7 @@ enum Cause {
     StoppedNodes(Vec<usize>),
     CutOffNode(usize),
     WrongClock(usize),
+    FullDisks,
     HangingStore,
     RevokedKey,
     OpenTransaction(Box<Client>),
@@ -106,6 +110,12 @@ impl World {
                 let leader = self.wait_for_leader()?;
                 self.nodes.all[leader].lose_disk();
                 Some(Cause::StoppedNodes(vec![leader]))
+            }
+            Event::FullDisks => {
+                for node in &self.nodes.all {
+                    node.disk.fill_up_to(LAST_FREE_BYTES);
+                }
+                Some(Cause::FullDisks)
             }
             Event::CutOffLeader => {
                 let leader = self.wait_for_leader()?;
@@ -204,6 +214,12 @@ impl World {
             }
             Cause::CutOffNode(index) => self.nodes.all[index].namespace.reconnect(),
             Cause::WrongClock(index) => self.nodes.all[index].set_clock_ahead(Duration::ZERO),
+            Cause::FullDisks => {
+                self.wait_for_judgement_of_alert("disk_full")?;
+                // The follower goes on alone.
+                self.wait_for_restore(Some(SHOP))?;
+                self.nodes.all.iter().for_each(|node| node.disk.free());
+            }
             Cause::HangingStore => {
                 self.wait_for_judgement_of_outage();
                 self.store.answer_again();

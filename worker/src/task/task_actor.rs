@@ -2,9 +2,10 @@
 
 use actix::{Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, WrapFuture};
 use holdfast_collection::Depth;
+use holdfast_collection::as_damage;
 use holdfast_env::LeaseScope;
 use holdfast_proto::{LeaseReportBody, Work};
-use holdfast_types::{ErrorCode, Fault, JobSpec};
+use holdfast_types::{ErrorCode, Fault, JobSpec, Party};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::OwnedSemaphorePermit;
@@ -153,6 +154,7 @@ async fn conclude(task_context: &TaskContext, end: Result<(), Halt>) {
         }
         Err(Halt::Failed(fault)) => {
             let fault = fail_test_on_full_disk(task_context, fault);
+            let fault = take_absence_for_damage(task_context, fault);
             // The leader logs transient errors once for all tasks of the job.
             if fault.is_retryable() {
                 debug!(%lease, %fault, "task failed")
@@ -176,6 +178,17 @@ fn fail_test_on_full_disk(task_context: &TaskContext, fault: Fault) -> Fault {
     if is_loading && fault.code == ErrorCode::StorageFull {
         Fault::precondition(fault.message)
             .hint("a restore test needs space for a whole copy: use another scratch source")
+    } else {
+        fault
+    }
+}
+
+/// Calls a chain damaged if its store lacks an object that a restore needs. Its schedule then replaces it.
+fn take_absence_for_damage(task_context: &TaskContext, fault: Fault) -> Fault {
+    let is_missing =
+        fault.code == ErrorCode::NotFound && matches!(fault.party, Some(Party::Store(_)));
+    if is_missing && matches!(task_context.grant.spec, JobSpec::Restore(_)) {
+        as_damage(fault)
     } else {
         fault
     }

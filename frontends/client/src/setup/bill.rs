@@ -13,6 +13,9 @@ const WEEK: Duration = DAY.saturating_mul(7);
 /// The bytes of a table that one object of a full has.
 const PART_BYTES: f64 = (64 << 20) as f64;
 
+/// The objects of a database's log after a backup, if its server is idle.
+const IDLE_OBJECTS: f64 = 4.0;
+
 /// A full takes about this fraction of its tables' size on the server.
 const COMPRESSION: u64 = 5;
 
@@ -60,14 +63,20 @@ impl StoreRequests {
         let listings = 2.0 * count_in_month(FollowCadence::LISTING_INTERVAL);
         // Each lists the segments, and looks for their description.
         let log_checks = f64::from(changing) * count_in_month(cadence.between_log_checks());
-        let looks = f64::from(quiet * changing.min(1)) * f64::from(FollowCadence::QUIET_LOOKS);
-        let quiet_checks = looks * count_in_month(cadence.between_log_checks());
+        let quiet_checks = f64::from(quiet) * count_in_month(cadence.between_log_checks())
+            / f64::from(cadence.log_checks_per_quiet_check());
+        // The few segments of an idle server are looked for one by one.
+        let (quiet_listings, quiet_looks) = match changing {
+            0 => (0.0, quiet_checks * IDLE_OBJECTS),
+            _ => (quiet_checks, quiet_checks),
+        };
+        let of_watching = marks + listings + log_checks + quiet_listings;
         Self {
-            writes: f64::from(changing) * segments + of_quiet + marks + listings + log_checks,
+            writes: f64::from(changing) * segments + of_quiet + of_watching,
             reads: count_in_month(cadence.between_requests())
                 + 4.0 * checks
                 + log_checks
-                + quiet_checks,
+                + quiet_looks,
         }
     }
 

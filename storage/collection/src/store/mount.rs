@@ -43,7 +43,8 @@ impl CollectionStore {
     ) -> Result<Self, Fault> {
         let uri = location.default_store();
         if uri.is_directory() {
-            let (opener, own) = (Arc::clone(provider), uri.clone());
+            let opener = Arc::clone(provider);
+            let own = uri.clone();
             let exists = env.blocking(move || opener.exists(&own)).await;
             if !exists.map_err(|fault| of_store(0, fault))? {
                 return Err(of_store(0, uri.unmounted_error()));
@@ -58,7 +59,8 @@ impl CollectionStore {
     /// # Errors
     /// As [`Self::open_mounted`].
     pub async fn open_target(&self, target: &Location) -> Result<Self, Fault> {
-        let (provider, env) = (&self.inner.provider, self.env());
+        let provider = &self.inner.provider;
+        let env = self.env();
         let uri = target.default_store();
         if uri.is_directory()
             && self

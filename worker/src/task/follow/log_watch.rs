@@ -1,10 +1,10 @@
 //! Notices that the store has lost a part of one database's log. No restore gets past such a hole, so the chain ends.
 //!
-//! Only the log after the newest layer counts. Until it has a change, only its last segments are looked for, and only
-//! those that advance in the server's log. So an idle server costs no request.
+//! Only the log after the newest layer counts. Until it has a change, it is looked for less often, because its loss
+//! costs no commit yet.
 
 use holdfast_collection::DatabaseLog;
-use holdfast_types::{ByteCount, Fault, FollowCadence, ObjectRef, SegmentId, Timestamp};
+use holdfast_types::{ByteCount, Fault, ObjectRef, SegmentId, Timestamp};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
@@ -57,6 +57,11 @@ impl LogWatch {
             .retain(|(until, _), _| *until > layer_end);
     }
 
+    fn has_changes(&self) -> bool {
+        let segments = self.segments.lock();
+        segments.values().any(|segment| segment.has_changes)
+    }
+
     /// Looks for the objects at each interval. Returns only when the task must end.
     pub(super) async fn run(
         &self,
@@ -66,11 +71,15 @@ impl LogWatch {
     ) -> Halt {
         // The round in which each object was last found.
         let mut found = BTreeMap::new();
+        let quiet_checks = u64::from(member.cadence.log_checks_per_quiet_check());
         let mut round = 0;
         loop {
             round += 1;
             let watching = async {
                 member.pause(member.cadence.between_log_checks()).await?;
+                if round % quiet_checks != 0 && !self.has_changes() {
+                    return Ok(None);
+                }
                 let looking = self.find_loss(&log, queue, &mut found, round);
                 member
                     .context
@@ -98,13 +107,7 @@ impl LogWatch {
         let mut objects = BTreeMap::new();
         {
             let all = self.segments.lock();
-            let has_changes = all.values().any(|segment| segment.has_changes);
-            let stored = all.values().take_while(|segment| !queue.has(segment.id));
-            let recent = all.len().saturating_sub(FollowCadence::QUIET_LOOKS.into());
-            let is_due = |(index, segment): &(usize, &WatchedSegment)| {
-                has_changes || (*index >= recent && segment.id.start < segment.id.end)
-            };
-            for (_, segment) in stored.enumerate().filter(is_due) {
+            for segment in all.values().take_while(|segment| !queue.has(segment.id)) {
                 segments.push((segment.id, segment.length));
                 objects.extend(
                     segment
