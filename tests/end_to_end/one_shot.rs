@@ -306,12 +306,13 @@ fn a_pooler_of_sessions_is_a_way_to_the_server() {
         &state,
     ]);
     output.assert_ok();
-    // This version of PgBouncer does not forward the replication protocol.
-    assert!(
-        output.stderr.contains("replication connection"),
-        "{}",
-        output.stderr
-    );
+    // Debian's PgBouncer does not forward the replication protocol, and a newer one does.
+    if std::env::var_os("HOLDFAST_TEST_PGBOUNCER").is_none() {
+        assert!(
+            output.stderr.contains("replication connection"),
+            "{output:?}"
+        );
+    }
     let to = pooler.dsn("postgres");
     let name = ["--database", &bank, "--new-db-name", "copy"];
     run(&[&["restore", "FROM", &into, "--to", &to], &name[..]].concat()).assert_ok();

@@ -13,8 +13,8 @@ const WEEK: Duration = DAY.saturating_mul(7);
 /// The bytes of a table that one object of a full has.
 const PART_BYTES: f64 = (64 << 20) as f64;
 
-/// The objects of a database's log after a backup, if its server is idle.
-const IDLE_OBJECTS: f64 = 4.0;
+/// The objects of a database's log after a backup that are looked for again, if its server is idle.
+const IDLE_OBJECTS: f64 = 2.0;
 
 /// A full takes about this fraction of its tables' size on the server.
 const COMPRESSION: u64 = 5;

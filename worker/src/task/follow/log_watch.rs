@@ -1,7 +1,7 @@
 //! Notices that the store has lost a part of one database's log. No restore gets past such a hole, so the chain ends.
 //!
 //! Only the log after the newest layer counts. Until it has a change, it is looked for less often, because its loss
-//! costs no commit yet.
+//! costs no commit yet. Its segments that only prove a time are then looked for once, so an idle server costs little.
 
 use holdfast_collection::DatabaseLog;
 use holdfast_types::{ByteCount, Fault, ObjectRef, SegmentId, Timestamp};
@@ -30,6 +30,15 @@ pub(super) struct WatchedSegment {
 #[derive(Default)]
 pub(super) struct LogWatch {
     segments: Mutex<BTreeMap<(Timestamp, SegmentId), WatchedSegment>>,
+}
+
+/// What the earlier rounds have found.
+#[derive(Default)]
+struct Found {
+    /// The time of the last segment.
+    until: Timestamp,
+    /// The round in which each object that a segment names was last found.
+    objects: BTreeMap<String, u64>,
 }
 
 impl LogWatch {
@@ -69,8 +78,7 @@ impl LogWatch {
         queue: &UploadQueue<'_>,
         log: DatabaseLog,
     ) -> Halt {
-        // The round in which each object was last found.
-        let mut found = BTreeMap::new();
+        let mut found = Found::default();
         let quiet_checks = u64::from(member.cadence.log_checks_per_quiet_check());
         let mut round = 0;
         loop {
@@ -100,14 +108,17 @@ impl LogWatch {
         &self,
         log: &DatabaseLog,
         queue: &UploadQueue<'_>,
-        found: &mut BTreeMap<String, u64>,
+        found: &mut Found,
         round: u64,
     ) -> Result<Option<Fault>, Fault> {
         let mut segments = Vec::new();
         let mut objects = BTreeMap::new();
         {
+            let has_changes = self.has_changes();
             let all = self.segments.lock();
-            for segment in all.values().take_while(|segment| !queue.has(segment.id)) {
+            let stored = all.values().take_while(|segment| !queue.has(segment.id));
+            let is_due = |id: SegmentId| has_changes || id.start < id.end || id.until > found.until;
+            for segment in stored.filter(|segment| is_due(segment.id)) {
                 segments.push((segment.id, segment.length));
                 objects.extend(
                     segment
@@ -120,6 +131,10 @@ impl LogWatch {
         if let Some(loss) = log.find_lost_segment(&segments).await? {
             return Ok(Some(loss));
         }
+        if let Some((last, _)) = segments.last() {
+            found.until = found.until.max(last.until);
+        }
+        let found = &mut found.objects;
         found.retain(|name, _| objects.contains_key(name));
         let mut due: Vec<ObjectRef> = objects.into_values().collect();
         due.sort_by_key(|object| found.get(&object.name).copied());
