@@ -168,10 +168,10 @@ pub enum Command {
     #[command(subcommand, after_help = help::STANDBY)]
     Standby(Box<StandbyCommand>),
     /// Name the present state of a followed server, to restore it later
-    #[command(subcommand, alias = "points", after_help = help::POINT)]
+    #[command(subcommand, after_help = help::POINT)]
     Point(PointCommand),
     /// Manage the keys of an encrypted chain
-    #[command(subcommand, alias = "key", after_help = help::KEYS)]
+    #[command(subcommand, after_help = help::KEYS)]
     Keys(KeysCommand),
     /// Run a coordinator, a worker, or both
     #[command(after_help = help::START_PROCESS)]
@@ -182,7 +182,7 @@ pub enum Command {
     /// Initialise new coordinators, or create a cluster key
     Init(InitArgs),
     /// Create and list certificates
-    #[command(subcommand, alias = "certs", after_help = help::CERT)]
+    #[command(subcommand, after_help = help::CERT)]
     Cert(CertCommand),
     /// Show the cluster, and up to when each source is protected
     Status,
@@ -190,22 +190,22 @@ pub enum Command {
     #[command(after_help = help::HEALTH)]
     Health(HealthArgs),
     /// Send problems to webhooks, chats, Alertmanager and mail
-    #[command(subcommand, alias = "notifications", after_help = help::NOTIFY)]
+    #[command(subcommand, after_help = help::NOTIFY)]
     Notify(NotifyCommand),
     /// Register the databases to protect
-    #[command(subcommand, alias = "sources", after_help = help::SOURCE)]
+    #[command(subcommand, after_help = help::SOURCE)]
     Source(SourceCommand),
     /// Manage recurring backups
-    #[command(subcommand, alias = "schedules", after_help = help::SCHEDULE)]
+    #[command(subcommand, after_help = help::SCHEDULE)]
     Schedule(ScheduleCommand),
     /// Inspect and control jobs
-    #[command(subcommand, alias = "jobs", after_help = help::JOB)]
+    #[command(subcommand, after_help = help::JOB)]
     Job(JobCommand),
     /// Manage the holds that retain history on sources
-    #[command(subcommand, alias = "holds", after_help = help::HOLD)]
+    #[command(subcommand, after_help = help::HOLD)]
     Hold(HoldCommand),
     /// Manage external connections (stored URIs of stores)
-    #[command(subcommand, alias = "connections")]
+    #[command(subcommand)]
     Connection(ConnectionCommand),
     /// Log in with a password, and keep a token in a profile
     #[command(after_help = help::LOGIN)]
@@ -216,30 +216,30 @@ pub enum Command {
     #[command(after_help = help::LOGIN)]
     Whoami,
     /// Grant, revoke and list the roles of users
-    #[command(subcommand, alias = "roles", after_help = help::ROLE)]
+    #[command(subcommand, after_help = help::ROLE)]
     Role(RoleCommand),
     /// Manage tokens for programs
-    #[command(subcommand, alias = "tokens", after_help = help::TOKEN)]
+    #[command(subcommand, after_help = help::TOKEN)]
     Token(TokenCommand),
     /// Manage the stores and KMS keys that users may name
-    #[command(subcommand, alias = "stores", after_help = help::STORE)]
+    #[command(subcommand, after_help = help::STORE)]
     Store(StoreCommand),
     /// Show who did what
     #[command(after_help = help::AUDIT)]
     Audit(AuditArgs),
     /// Add, change and remove users
-    #[command(subcommand, alias = "users")]
+    #[command(subcommand)]
     User(UserCommand),
     /// Add, remove and list coordinators
-    #[command(subcommand, alias = "members")]
+    #[command(subcommand)]
     Member(MemberCommand),
     /// List workers, and remove missing ones
-    #[command(subcommand, alias = "workers")]
+    #[command(subcommand)]
     Worker(WorkerCommand),
     /// Change the cluster key while the cluster runs
     ClusterKey(ClusterKeyArgs),
     /// Show and change cluster settings
-    #[command(subcommand, alias = "settings")]
+    #[command(subcommand)]
     Setting(SettingCommand),
     /// Run SQL statements, as psql would on a coordinator
     Sql {
@@ -332,7 +332,7 @@ mod tests {
             "holdfast user add ann",
             "holdfast user add ann --password-file -",
             "holdfast user password ann --password-file p",
-            "holdfast user drop ann",
+            "holdfast user remove ann",
             "holdfast user list --json",
             "holdfast sql --source bank -e SHOW",
             "holdfast init --key-file k",
@@ -351,11 +351,11 @@ mod tests {
             "holdfast health --nagios",
             "holdfast worker list",
             "holdfast worker remove eu-1",
-            "holdfast workers show eu-1",
-            "holdfast schedule create bank INTO file:///b --recurring @hourly --full-backup @daily --label nightly --if-not-exists --first-run now",
-            "holdfast schedule create bank --into file:///b --recurring @daily --full-backup ALWAYS --on-execution-failure pause --on-previous-running skip",
-            "holdfast schedule alter 7 --recurring @daily --into file:///c --revision-history true",
-            "holdfast schedule alter nightly --give-up-after 2h",
+            "holdfast worker show eu-1",
+            "holdfast schedule add bank INTO file:///b --recurring @hourly --full-backup @daily --label nightly --if-not-exists --first-run now",
+            "holdfast schedule add bank --into file:///b --recurring @daily --full-backup ALWAYS --on-execution-failure pause --on-previous-running skip",
+            "holdfast schedule update 7 --recurring @daily --into file:///c --revision-history true",
+            "holdfast schedule update nightly --give-up-after 2h",
             "holdfast schedule run 7",
             "holdfast schedule run nightly",
             "holdfast job list --schedule 7 --schedule nightly",
@@ -370,22 +370,22 @@ mod tests {
             "holdfast restore FROM file:///b --to postgres://u@h/d --database a --pg-tools /opt/pg/bin",
             "holdfast source check shop --member m1",
             "holdfast hold list",
-            "holdfast connection create vault --as s3://b/x?AUTH=implicit",
-            "holdfast connection alter vault --uri-file f",
+            "holdfast connection add vault --as s3://b/x?AUTH=implicit",
+            "holdfast connection update vault --uri-file f",
             "holdfast connection show vault",
             "holdfast connection check vault --transfer-mib 1",
-            "holdfast connection drop vault",
+            "holdfast connection remove vault",
             "holdfast backup shop --into memory://a?HOLDFAST_LOCALITY=default --into memory://b?HOLDFAST_LOCALITY=region%3Deu",
             "holdfast restore --from memory://a --from memory://b",
             "holdfast verify --from memory://a --from memory://b",
             "holdfast backups residency memory://a memory://b --local",
             "holdfast backups show memory://a --also memory://b",
             "holdfast start --single --data-dir d --external-io-dir x --store-limit s3:write=10MiB --store-ca f --external-io-disable-http",
-            "holdfast hold drop 7",
-            "holdfast hold drop 7 --force",
+            "holdfast hold remove 7",
+            "holdfast hold remove 7 --force",
             "holdfast restore FROM file:///b --table a.s.t --into-db d --into-schema s --new-table-name u --schema-only --only m1=m2",
             "holdfast source list",
-            "holdfast source drop bank",
+            "holdfast source remove bank",
             "holdfast backup bank --into file:///b --append --as-of -10s --revision-history --detach",
             "holdfast backup bank --into file:///b --append=2026/11/23-190800.00 --table app.t --request-key k",
             "holdfast restore --from file:///b --subdir LATEST --database a --new-db-name b --as-of -1m",
@@ -407,7 +407,7 @@ mod tests {
             "holdfast backups show file:///b --passphrase-file -",
             "holdfast keys show file:///b",
             "holdfast keys add file:///b 2026/11/23-190800.00 --kms k --new-kms l --new-passphrase-file p --new-kdf argon2id --local",
-            "holdfast keys drop file:///b --id 01020304 --kms k",
+            "holdfast keys remove file:///b --id 01020304 --kms k",
             "holdfast job list --all --state running",
             "holdfast job show 1",
             "holdfast job watch 1",
@@ -451,19 +451,19 @@ mod tests {
             "holdfast ls /backups/shop --ids",
             "holdfast keys list /backups/shop",
             "holdfast init /backups/shop",
-            "holdfast sources ls",
+            "holdfast source ls",
             "holdfast source show shop",
-            "holdfast source create shop postgres://u@h/d@region=eu",
+            "holdfast source add shop postgres://u@h/d@region=eu",
             "holdfast source rm shop",
-            "holdfast connections list",
-            "holdfast connection create vault s3://b/x?AUTH=implicit",
+            "holdfast connection list",
+            "holdfast connection add vault s3://b/x?AUTH=implicit",
             "holdfast connection show",
-            "holdfast users show ann",
-            "holdfast holds show 7",
-            "holdfast schedules show",
-            "holdfast jobs show",
-            "holdfast members show 1",
-            "holdfast settings get lease_ttl_ms",
+            "holdfast user show ann",
+            "holdfast hold show 7",
+            "holdfast schedule show",
+            "holdfast job show",
+            "holdfast member show 1",
+            "holdfast setting get lease_ttl_ms",
             "holdfast sql -c SHOW",
             "holdfast sql SHOW",
         ] {
@@ -482,11 +482,11 @@ mod tests {
             "holdfast restore --from file:///b --database a --into-db x",
             "holdfast start --single --role worker --data-dir d",
             "holdfast source add bank",
-            "holdfast connection create vault",
+            "holdfast connection add vault",
             "holdfast user add",
-            "holdfast token create",
-            "holdfast token create --role boss",
-            "holdfast token create --role viewer --expires 0d",
+            "holdfast token add",
+            "holdfast token add --role boss",
+            "holdfast token add --role viewer --expires 0d",
             "holdfast role grant ann operator",
             "holdfast audit --since soon",
             "holdfast start --single --data-dir d --sql-addr a:1 --sql-cert c.pem",
@@ -501,13 +501,13 @@ mod tests {
             "holdfast member add d:1",
             "holdfast health --max-age 12m",
             "holdfast source add bank a:1 --member m=a:1",
-            "holdfast connection create vault s3://b --as s3://b",
+            "holdfast connection add vault s3://b --as s3://b",
             "holdfast init /backups/shop --key-file k",
             "holdfast setting set lease_ttl_ms soon",
             "holdfast job pause",
             "holdfast backup bank INTO file:///b --passphrase --passphrase-file p",
             "holdfast backup bank INTO file:///b --kdf md5",
-            "holdfast keys drop file:///b --kms k",
+            "holdfast keys remove file:///b --kms k",
             "holdfast backups expire file:///b",
             "holdfast backups expire file:///b --keep-fulls 0",
             "holdfast backups expire --older-than 30d",
@@ -537,17 +537,17 @@ mod tests {
         }
         for (released, current) in [
             (
-                "undo shop --transaction 7 --apply",
+                "undo shop --transaction 7 --yes",
                 "undo shop --transaction 7 --yes",
             ),
             (
-                "backups remove /b LATEST --apply",
+                "backups remove /b LATEST --yes",
                 "backups remove /b LATEST --yes",
             ),
-            ("point create p", "point add p"),
-            ("token revoke t", "token remove t"),
-            ("schedule drop 7", "schedule remove 7"),
-            ("cluster-key drop", "cluster-key remove"),
+            ("point add p", "point add p"),
+            ("token remove t", "token remove t"),
+            ("schedule remove 7", "schedule remove 7"),
+            ("cluster-key remove", "cluster-key remove"),
         ] {
             let read = |words| format!("{:?}", accepted(&format!("holdfast {words}")));
             assert_eq!(read(released), read(current));

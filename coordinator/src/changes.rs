@@ -18,7 +18,7 @@ use self::request::{ChangeRequest, read_kinds};
 use crate::access::call;
 use crate::core::Core;
 
-pub(crate) use request::{Continuation, check_level, find_level};
+pub(crate) use request::Continuation;
 
 const DEFAULT_LIMIT: u32 = 20;
 const MAX_LIMIT: u32 = 1000;

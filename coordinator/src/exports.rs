@@ -96,7 +96,7 @@ pub(crate) async fn read(
     let member = &spec.members.first().ok_or_else(is_closed)?.member;
     let request = WorkerRequest::Export(Box::new(order));
     // An encoded chunk is never empty, because it always has the field `fraction`.
-    let report = ask_worker(core, &term, &member.locality, request, "export").await?;
+    let report = ask_worker(core, &term, &member.locality, request).await?;
     v1::ExportChunk::decode(report)
         .map_err(|_| Fault::internal("cannot read a worker's chunk of an export"))
 }

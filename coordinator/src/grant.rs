@@ -82,17 +82,10 @@ pub(crate) fn task_grant(
         spec,
         hold: job.hold().map_or(0, |hold| hold.0),
         cluster_id: cluster.0.to_vec().into(),
-        may_go_on_alone: job.kind() == JobKind::Follow
-            && are_lone_followers_allowed(ledger, config),
+        may_go_on_alone: job.kind() == JobKind::Follow && config.allows_lone_followers,
         access_digest: digest_access(ledger, job).0.to_vec().into(),
         work: Some(work),
     })
-}
-
-/// Whether every coordinator that may become the leader would dismiss a lone follower.
-pub(crate) fn are_lone_followers_allowed(ledger: &Ledger, config: &CoordinatorConfig) -> bool {
-    const LONE_FOLLOWERS_LEVEL: u32 = 4;
-    config.allows_lone_followers && ledger.command_level() >= LONE_FOLLOWERS_LEVEL
 }
 
 /// Returns a digest that changes with the addresses, secrets, limits and settings that a job's workers get.
@@ -105,7 +98,7 @@ pub(crate) fn digest_access(ledger: &Ledger, job: &Job) -> Digest {
     let source = job.spec().source().and_then(|name| ledger.source(name));
     let access = (changes, source.map(|source| &source.members));
     match job.settings_version() {
-        // A leader of an earlier release has sent this digest, and an upgrade restarts no task.
+        // The release before sends this digest too, and an upgrade restarts no task.
         0 => Digest::of(&to_json(&access)),
         version => Digest::of(&to_json(&(access, version))),
     }

@@ -4,7 +4,6 @@ use holdfast_ledger::{Action, Ledger};
 use holdfast_types::{Fault, Incarnation, WorkerId};
 
 use crate::core::Core;
-use crate::grant::are_lone_followers_allowed;
 
 /// The maximum number of missing workers that are listed. The list would otherwise grow without
 /// bound if every process has a new name.
@@ -46,11 +45,7 @@ pub(crate) fn list_expiry_actions(
     clean: bool,
 ) -> Vec<Action> {
     let mut actions = Vec::new();
-    if !clean
-        && core
-            .replica
-            .read(|ledger| are_lone_followers_allowed(ledger, &core.config))
-    {
+    if !clean && core.config.allows_lone_followers {
         actions.push(Action::NoteLoneFollowers {
             worker: worker.clone(),
             incarnation,

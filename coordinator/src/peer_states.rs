@@ -1,12 +1,11 @@
 //! The state of the other coordinators, as this coordinator last saw it.
 
+use holdfast_ledger::COMMAND_LEVEL;
 use holdfast_raft::{ClusterNode, NodeReport};
 use holdfast_types::{NodeId, Timestamp};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-use crate::replica::TAGGED_LEVEL;
 
 /// The time without a response after which a coordinator counts as silent. A restart takes less.
 const SILENT_AFTER: Duration = Duration::from_secs(6);
@@ -73,14 +72,13 @@ impl Peers {
         peer.silent_since
     }
 
-    /// Returns a coordinator of release 0.1.0, with the command level that it supports. One
-    /// that has never responded is ignored, because its release is unknown.
-    pub(crate) fn older(&self) -> Option<(NodeId, u32)> {
+    /// Returns a coordinator of an earlier release. One that has never responded is ignored, because its release is
+    /// unknown.
+    pub(crate) fn older(&self) -> Option<NodeId> {
         let peers = self.lock();
-        let answered = peers.iter().filter(|(_, peer)| peer.has_answered);
-        let levels = answered.map(|(node, peer)| (*node, peer.report.command_level));
-        let older = levels.filter(|(_, level)| *level < TAGGED_LEVEL);
-        older.min_by_key(|(_, level)| *level)
+        let mut answered = peers.iter().filter(|(_, peer)| peer.has_answered);
+        let older = answered.find(|(_, peer)| peer.report.command_level < COMMAND_LEVEL);
+        older.map(|(node, _)| *node)
     }
 
     pub(crate) fn retain(&self, members: &[ClusterNode]) {
@@ -129,10 +127,10 @@ mod tests {
         };
         assert_eq!(peers.failed(NodeId(2), at(10)), None);
         assert_eq!(peers.older(), None, "it may be of any");
-        peers.answered(NodeId(2), at(12), reads(TAGGED_LEVEL));
-        peers.answered(NodeId(3), at(12), reads(0));
-        assert_eq!(peers.older(), Some((NodeId(3), 0)));
-        peers.answered(NodeId(3), at(14), reads(TAGGED_LEVEL));
+        peers.answered(NodeId(2), at(12), reads(COMMAND_LEVEL));
+        peers.answered(NodeId(3), at(12), reads(COMMAND_LEVEL - 1));
+        assert_eq!(peers.older(), Some(NodeId(3)));
+        peers.answered(NodeId(3), at(14), reads(COMMAND_LEVEL));
         assert_eq!(peers.older(), None);
     }
 }

@@ -2,7 +2,7 @@
 
 use hdrhistogram::Histogram;
 use holdfast_env::Env;
-use holdfast_ledger::{Action, Command, Ledger, Outcome};
+use holdfast_ledger::{Action, COMMAND_LEVEL, Command, Ledger, Outcome};
 use holdfast_raft::{ClusterNode, Leadership, RaftNode, RaftStatus};
 use holdfast_types::{ErrorCode, Fault, NodeId, Timestamp};
 use parking_lot::Mutex;
@@ -13,9 +13,6 @@ use tokio::sync::watch;
 
 use crate::access::call;
 use crate::change_log;
-
-/// The command level that brought the tagged encoding.
-pub(crate) const TAGGED_LEVEL: u32 = 1;
 
 /// The largest latency that the histogram resolves, in microseconds.
 const LONGEST_LATENCY_US: u64 = 60_000_000;
@@ -44,8 +41,8 @@ pub(crate) struct Replica {
     latency: Mutex<Histogram<u64>>,
     /// The number of failed proposals since the last successful one.
     failures: AtomicU64,
-    /// A coordinator of an earlier release, and the command level that it supports.
-    older: Mutex<Option<(NodeId, u32)>>,
+    /// A coordinator of an earlier release.
+    older: Mutex<Option<NodeId>>,
     /// The state shows everything that was acknowledged before this monotonic time.
     current_as_of: Mutex<Option<Duration>>,
 }
@@ -79,16 +76,13 @@ impl Replica {
     /// A change, stamped with the present time and with the call that asks for it. Notes and errors lose their
     /// kinds while a coordinator may be unable to decode them.
     pub(crate) fn stamp(&self, mut action: Action) -> Command {
-        if !self.decodes(Action::KINDS_LEVEL) {
+        if !self.is_upgraded() {
             action.remove_kinds();
         }
         Command {
             at: self.env.clock.now(),
             action,
-            call: match call::unrecorded_entry() {
-                Some(entry) if self.is_upgraded() => Some(entry),
-                _ => None,
-            },
+            call: call::unrecorded_entry(),
         }
     }
 
@@ -99,11 +93,7 @@ impl Replica {
 
     /// Replicates a command, which may be a retry.
     pub(crate) async fn propose_command(&self, command: &Command) -> Result<Outcome, Fault> {
-        // A coordinator of an earlier release would stop at a command that it cannot decode.
-        let level = command.action.level();
-        if !self.decodes(level) {
-            self.await_level(level).await?;
-        }
+        self.check_decodable(&command.action).await?;
         let began = self.env.clock.monotonic();
         let outcome = self.node.propose(command).await;
         if outcome.is_ok() {
@@ -119,20 +109,9 @@ impl Replica {
         outcome
     }
 
-    /// Records which coordinator runs an earlier release, and the command level that it supports.
-    pub(crate) fn note_older(&self, older: Option<(NodeId, u32)>) {
+    /// Records which coordinator runs an earlier release.
+    pub(crate) fn note_older(&self, older: Option<NodeId>) {
         *self.older.lock() = older;
-    }
-
-    /// Returns whether every coordinator is known to decode the tagged encoding.
-    pub(crate) fn all_decode(&self) -> bool {
-        self.decodes(TAGGED_LEVEL)
-    }
-
-    /// Returns a coordinator that has reported an earlier release.
-    pub(crate) fn older(&self) -> Option<NodeId> {
-        let older = self.older.lock();
-        older.map(|(node, _)| node)
     }
 
     /// Logs only when proposals begin to fail and when they recover, because callers retry
@@ -188,31 +167,26 @@ impl Replica {
         as_of.is_some_and(|as_of| self.env.clock.monotonic().saturating_sub(as_of) <= age)
     }
 
-    /// Waits until every coordinator is known to read the tagged encoding.
-    pub(crate) async fn await_upgrade(&self) -> Result<(), Fault> {
-        self.await_level(TAGGED_LEVEL).await
-    }
-
-    /// Waits until every coordinator is known to read the commands of a level. In a new cluster,
-    /// that takes a few seconds.
-    async fn await_level(&self, level: u32) -> Result<(), Fault> {
-        let is_reached = || self.read(|ledger| ledger.command_level() >= level);
-        if is_reached() {
+    /// Refuses an action at which a coordinator of the release before would stop. A new cluster takes a few
+    /// seconds to learn that it has none.
+    pub(crate) async fn check_decodable(&self, action: &Action) -> Result<(), Fault> {
+        if self.is_upgraded() || !action.is_new() {
             return Ok(());
         }
-        if let Some(node) = self.older() {
+        let older = *self.older.lock();
+        if let Some(node) = older {
             return Err(runs_earlier_release(node));
         }
         let mut applied = self.applied();
         let raised = async {
-            while !is_reached() {
+            while !self.is_upgraded() {
                 if applied.changed().await.is_err() {
                     break;
                 }
             }
         };
         drop(tokio::time::timeout(UPGRADE_PATIENCE, raised).await);
-        if is_reached() {
+        if self.is_upgraded() {
             return Ok(());
         }
         let message = "not every coordinator has confirmed that it supports this change";
@@ -239,15 +213,9 @@ impl Replica {
         Some((self.node.id(), self.node.cramped_since()?))
     }
 
-    /// Returns whether every coordinator supports the tagged encoding, so that the leader may
-    /// propose the commands that came with it.
+    /// Returns whether every coordinator is known to decode all commands of this release.
     pub(crate) fn is_upgraded(&self) -> bool {
-        self.read(|ledger| ledger.command_level() >= TAGGED_LEVEL)
-    }
-
-    /// Returns whether every coordinator is known to decode the commands of a level.
-    pub(crate) fn decodes(&self, level: u32) -> bool {
-        self.read(|ledger| ledger.command_level() >= level) || self.nodes().len() == 1
+        self.read(|ledger| ledger.command_level() >= COMMAND_LEVEL) || self.nodes().len() == 1
     }
 
     /// Returns the leader, if one is known.

@@ -94,14 +94,12 @@ pub(crate) async fn order_store_check(
     }
 }
 
-/// Sends a request to a worker of a locality, and returns its report. `verb` says what a worker of an
-/// earlier release cannot do.
+/// Sends a request to a worker of a locality, and returns its report.
 pub(crate) async fn ask_worker(
     core: &Core,
     term: &LeaderTerm,
     place: &Locality,
     request: WorkerRequest,
-    verb: &str,
 ) -> Result<Bytes, Fault> {
     // The worker that has begun the answer must get the next request too, however busy it is.
     let nearest = core
@@ -110,14 +108,8 @@ pub(crate) async fn ask_worker(
     let (worker, incarnation) = nearest.ok_or_else(|| nobody(place, "in"))?;
     let question = term.checks.register(&worker);
     let order = request.into_wire(question.id)?;
-    let report = send(term, question, order, &worker, incarnation)
-        .await?
-        .report;
-    if report.is_empty() {
-        let message = format!("worker {worker} is of a release that cannot {verb}");
-        return Err(Fault::unsupported(message).hint("upgrade it"));
-    }
-    Ok(report)
+    let done = send(term, question, order, &worker, incarnation).await?;
+    Ok(done.report)
 }
 
 /// Like [`ask_worker`], for a request whose report is JSON, or `null` while the worker is still busy.
@@ -126,10 +118,9 @@ pub(crate) async fn ask_until_answered<T: DeserializeOwned>(
     term: &LeaderTerm,
     place: &Locality,
     request: WorkerRequest,
-    verb: &str,
 ) -> Result<T, Fault> {
     loop {
-        let report = ask_worker(core, term, place, request.clone(), verb).await?;
+        let report = ask_worker(core, term, place, request.clone()).await?;
         if let Some(answer) = from_json(&report, "check_done.report")? {
             return Ok(answer);
         }

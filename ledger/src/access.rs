@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use holdfast_types::{Digest, Role, RoleGrant, SourceName, Timestamp, TokenName, UserName};
+use holdfast_types::{Digest, RoleGrant, SourceName, Timestamp, TokenName, UserName};
 use serde::{Deserialize, Serialize};
 
 use crate::audit::AuditEntry;
@@ -106,16 +106,7 @@ pub enum AccessChange {
     },
 }
 
-impl AccessChange {
-    /// Whether it has a role, which older releases may be unable to decode.
-    pub(crate) fn names_role(&self, role: Role) -> bool {
-        match self {
-            Self::Grant(_, grant) | Self::Revoke(_, grant) => grant.role == role,
-            Self::CreateToken { token, .. } => token.grants.iter().any(|grant| grant.role == role),
-            _ => false,
-        }
-    }
-}
+impl AccessChange {}
 
 /// The replicated part of access control, apart from the users themselves.
 #[derive(Debug, Clone, Default)]

@@ -4,8 +4,8 @@
 //! Version 2 is tagged: MessagePack with the names of fields and variants. Both are read for ever,
 //! and `tests/compat/` has fixtures of each.
 //!
-//! A command or outcome is written in version 1 if that can express it, and in version 2 otherwise.
-//! Its bytes therefore depend only on its value, which the chain digest relies on.
+//! Only spans are still written in version 1, which takes less space. A record's bytes depend only on its
+//! value, which the chain digest relies on.
 
 use std::cell::Cell;
 
@@ -15,7 +15,6 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::command::{Action, Command};
 use crate::outcome::Outcome;
-use crate::version_1;
 
 const POSITIONAL: u16 = 1;
 const TAGGED: u16 = 2;
@@ -28,11 +27,7 @@ const UPGRADE: &str = "run the newest release on every coordinator";
 /// Encodes a command.
 #[must_use]
 pub fn encode_command(command: &Command) -> Vec<u8> {
-    if version_1::has_variant(&command.action) {
-        encode(command)
-    } else {
-        encode_tagged(command)
-    }
+    encode_tagged(command)
 }
 
 /// Decodes a command.
@@ -47,7 +42,7 @@ pub fn decode_command(bytes: &[u8]) -> Result<Command, Fault> {
 /// Encodes an outcome.
 #[must_use]
 pub fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
-    encode(outcome)
+    encode_tagged(outcome)
 }
 
 /// Decodes an outcome.
@@ -59,9 +54,13 @@ pub fn decode_outcome(bytes: &[u8]) -> Result<Outcome, Fault> {
     decode("outcome", bytes)
 }
 
-/// Encodes a record: positional, unless an added field has a value.
-pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    positional(value, POSITIONAL.to_le_bytes().to_vec()).unwrap_or_else(|| encode_tagged(value))
+/// Encodes a record in version 1, unless an added field has a value.
+pub(crate) fn encode_compact<T: Serialize>(value: &T) -> Vec<u8> {
+    let mut bytes = POSITIONAL.to_le_bytes().to_vec();
+    match postcard::to_extend(value, &mut bytes) {
+        Ok(_) => bytes,
+        Err(_) => encode_tagged(value),
+    }
 }
 
 /// Encodes a record in version 2.
@@ -76,22 +75,8 @@ pub(crate) fn encode_tagged<T: Serialize>(value: &T) -> Vec<u8> {
     bytes
 }
 
-/// Appends a positional value without a version. Returns `None` if an added field has a value.
-pub(crate) fn positional<T: Serialize>(value: &T, mut bytes: Vec<u8>) -> Option<Vec<u8>> {
-    postcard::to_extend(value, &mut bytes).ok()?;
-    Some(bytes)
-}
-
-/// Whether [`positional`] would succeed. It allocates nothing.
-pub(crate) fn is_positional<T: Serialize>(value: &T) -> bool {
-    postcard::serialized_size(value).is_ok()
-}
-
 /// Decodes a record of any version. `what` names it in errors.
-pub(crate) fn decode<T: Serialize + DeserializeOwned>(
-    what: &str,
-    bytes: &[u8],
-) -> Result<T, Fault> {
+pub(crate) fn decode<T: DeserializeOwned>(what: &str, bytes: &[u8]) -> Result<T, Fault> {
     let Some((version, payload)) = bytes.split_first_chunk::<2>() else {
         return Err(corrupted(format!("the {what} has no version")));
     };
@@ -118,17 +103,18 @@ pub(crate) fn decode_positional<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, 
 
 /// Decodes a tagged value that fills the bytes. An unknown field is an error: a coordinator that
 /// ignored it would reach another state than the others.
-fn decode_tagged<T: Serialize + DeserializeOwned>(payload: &[u8]) -> Result<T, Fault> {
+fn decode_tagged<T: DeserializeOwned>(payload: &[u8]) -> Result<T, Fault> {
     let mut rest = payload;
     let mut deserializer = rmp_serde::Deserializer::new(&mut rest).with_human_readable();
     deserializer.set_max_depth(MAX_DEPTH);
     // The library's error may quote content, so it is not passed on.
-    let value = T::deserialize(&mut deserializer).map_err(|_| {
-        corrupted("it is damaged, or a newer release wrote it".to_owned()).hint(UPGRADE)
-    })?;
+    let mut has_unknown_field = false;
+    let value = serde_ignored::deserialize(&mut deserializer, |_| has_unknown_field = true)
+        .map_err(|_| {
+            corrupted("it is damaged, or a newer release wrote it".to_owned()).hint(UPGRADE)
+        })?;
     check_end(rest)?;
-    // Serde skips unknown fields silently. If it did, the value encodes to fewer bytes.
-    if encode_tagged(&value).len() < size_of_val(&TAGGED) + payload.len() {
+    if has_unknown_field {
         let message = "it has a field that this build does not know";
         return Err(Fault::unsupported(message).hint(UPGRADE));
     }
@@ -200,9 +186,9 @@ mod tests {
     #[test]
     fn an_added_field_with_its_default_changes_no_bytes() {
         let old = vec![Old { first: 1, last: 9 }, Old { first: 2, last: 9 }];
-        assert_eq!(encode(&new(None)), encode(&old));
+        assert_eq!(encode_compact(&new(None)), encode_compact(&old));
         assert_eq!(encode_tagged(&new(None)), encode_tagged(&old));
-        for bytes in [encode(&old), encode_tagged(&old)] {
+        for bytes in [encode_compact(&old), encode_tagged(&old)] {
             assert_eq!(decode("record", &bytes), Ok(new(None)));
         }
     }
@@ -210,8 +196,7 @@ mod tests {
     #[test]
     fn an_added_field_with_a_value_is_never_lost() {
         let value = new(Some("secret"));
-        assert_eq!(positional(&value, Vec::new()), None);
-        let bytes = encode(&value);
+        let bytes = encode_compact(&value);
         assert_eq!(decode("record", &bytes), Ok(value));
         let fault = decode::<Vec<Old>>("record", &bytes).expect_err("an unknown field");
         assert_eq!(fault.code, ErrorCode::Unsupported);

@@ -2,12 +2,12 @@
 //! includes every external input, such as the time or a new id.
 
 use holdfast_types::{
-    ByteCount, Cadence, CalendarChange, ChannelKind, ClusterId, ConnectionName, ConnectionRecord,
-    ControlVerb, Digest, Epoch, Fault, Findings, HoldId, Incarnation, JobId, JobOptions, JobSpec,
-    KeepChange, LayerPath, Locality, LogReport, LoginStrength, LostCommits, MemberName, Millis,
-    NewSchedule, NoteKind, ObjectRef, Party, PlannedSpan, Relation, RequestKey, Role, RowCount,
-    RunResult, ScheduleChange, ScheduleId, ScheduleVerb, SealedBytes, SettledDatabase, SourceName,
-    SourceRecord, TaskId, Timestamp, UserName, UserRecord, WorkerId, added,
+    ByteCount, ClusterId, ConnectionName, ConnectionRecord, ControlVerb, Digest, Epoch, Fault,
+    Findings, HoldId, Incarnation, JobId, JobOptions, JobSpec, KeepChange, LayerPath, Locality,
+    LogReport, LoginStrength, LostCommits, MemberName, Millis, NewSchedule, NoteKind, ObjectRef,
+    Party, PlannedSpan, Relation, RequestKey, RowCount, RunResult, ScheduleChange, ScheduleId,
+    ScheduleVerb, SealedBytes, SettledDatabase, SourceName, SourceRecord, TaskId, Timestamp,
+    UserName, UserRecord, WorkerId, added,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -18,22 +18,13 @@ use crate::job_body::ExpiredChain;
 use crate::keep::LastExpiry;
 use crate::notify::NotifyChange;
 use crate::restore_test::RestoreTestChange;
-use crate::settings::Setting;
 use crate::trend::TrendDay;
-use crate::version_1;
 
-/// The level of commands that this release can read. It increases with each release that extends
-/// [`Action`] or [`ReportBody`]. The leader proposes a new command on its own only once every
-/// coordinator can read it (see [`Action::RaiseLevel`]). Until then, user requests that need it are
-/// refused (see [`Action::level`]).
+/// The level of commands that this release can read. Each release that extends [`Action`] or [`ReportBody`], or
+/// applies a command differently, has the next one.
 ///
-/// Level 1 brought the tagged encoding. Level 2 adds the shortfalls of a restore, and level 3
-/// the comparisons of chains with their servers. Level 4 adds the options `replace`, `exclude_table_data`
-/// and `split_tables`, the promotion of a cutover, and the samples of restore tests.
-/// Level 5 adds the recovery from a wrong clock, lost commits, the transaction for which a new database waits,
-/// the pause for an upgrade of PostgreSQL, the changed settings of a follower, and restore tests without a job.
-/// Level 6 adds the shortfalls that a user accepts, the errors that name them, the logins that sources remember,
-/// restore tests on private servers, and the closing of a chain that has lost its schedule.
+/// A cluster may still have coordinators of the release before, so no [new](Action::is_new) command is proposed until
+/// the leader has raised the level ([`Action::RaiseLevel`]). Stored logs are applied by the level that they had.
 pub const COMMAND_LEVEL: u32 = 6;
 
 /// The level from which the ledger dates cadences, counts urgent incrementals, and does not revert a restore that
@@ -41,7 +32,7 @@ pub const COMMAND_LEVEL: u32 = 6;
 pub(crate) const WATCH_LEVEL: u32 = 6;
 
 /// The command level from which the ledger recovers from a clock that was ahead.
-pub const WRONG_CLOCK_LEVEL: u32 = 5;
+pub(crate) const WRONG_CLOCK_LEVEL: u32 = 5;
 
 /// The difference from which one of two clocks counts as wrong.
 pub const CLOCK_TOLERANCE: Millis = Millis(60_000);
@@ -346,8 +337,7 @@ pub enum Action {
         fault: Fault,
     },
     /// Allows commands of this level from now on, even while a coordinator is unreachable. The
-    /// leader proposes this after all coordinators have confirmed support, so it is the first
-    /// command that an older release could not read.
+    /// leader proposes this after all coordinators have confirmed support.
     RaiseLevel {
         /// See [`COMMAND_LEVEL`].
         level: u32,
@@ -410,76 +400,18 @@ pub enum Action {
 }
 
 impl Action {
-    /// The [`COMMAND_LEVEL`] that every coordinator needs before a user may request this.
+    /// Returns whether coordinators of the release before cannot decode it.
     #[must_use]
-    pub fn level(&self) -> u32 {
-        let option_level = self.job_options().map_or(1, JobOptions::level);
+    pub fn is_new(&self) -> bool {
         match self {
-            Self::Batch(actions) => actions.iter().map(Self::level).max().unwrap_or(0),
-            Self::SetSetting { name, .. } => {
-                let added = [Setting::OutageLimit, Setting::RequireAuthentication];
-                u32::from(added.iter().any(|setting| setting.name() == name))
-            }
-            // Release 0.1.0 would report the missing verifier as damage.
-            Self::PutUser { user, .. } if !user.has_password() => 1,
-            Self::Notify(NotifyChange::PutChannel { channel, .. })
-                if channel.kind == ChannelKind::Heartbeat =>
-            {
-                3
-            }
-            Self::RegisterSource { source } | Self::UpdateSource { source, .. }
-                if source.members.iter().any(|member| member.replica.is_some()) =>
-            {
-                4
-            }
-            _ if option_level > 1 => option_level,
-            Self::Access(change) if change.names_role(Role::Promoter) => 3,
-            Self::Access(change) if change.names_role(Role::Undoer) => 2,
-            _ if self.has_copy_or_calendar() => 2,
-            Self::ControlSchedule {
-                verb: ScheduleVerb::PauseForUpgrade,
-                ..
-            } => 5,
-            Self::RecordTrends { .. } | Self::Acknowledge { .. } => 2,
-            Self::NoteLoneFollowers { .. } | Self::LoneFollowerStopped { .. } => 4,
-            Self::RewindSchedule { .. } => WRONG_CLOCK_LEVEL,
-            Self::RememberLogin { .. } => 6,
-
-            // No user requests these.
-            Self::Reports { .. }
-            | Self::FormerHoldReleased { .. }
-            | Self::JobWaits { .. }
-            | Self::Reseal { .. }
-            | Self::RaiseLevel { .. } => 0,
-            _ => u32::from(!version_1::expresses(self)),
-        }
-    }
-
-    /// Returns whether the action has a copy, a time zone or a retention by the calendar.
-    fn has_copy_or_calendar(&self) -> bool {
-        match self {
-            Self::SubmitJob { spec, .. } => match &**spec {
-                JobSpec::Expire(spec) => !spec.shed.is_empty(),
-                other => other.copy_target().is_some(),
-            },
-            Self::CreateSchedule { schedule, .. } => {
-                schedule.template.copy.is_some() || schedule.full_cadence.has_zone()
-            }
+            Self::Batch(actions) => actions.iter().any(Self::is_new),
+            Self::SubmitJob { spec, .. } => spec.job_options().is_some_and(JobOptions::is_new),
+            Self::CreateSchedule { schedule, .. } => schedule.template.job_options.is_new(),
             Self::AlterSchedule { change, .. } => {
-                change.copy.is_some() || change.full.as_ref().is_some_and(Cadence::has_zone)
+                change.job_options.as_ref().is_some_and(JobOptions::is_new)
             }
-            Self::KeepChains { change, .. } => change.calendar != CalendarChange::default(),
+            Self::RememberLogin { .. } => true,
             _ => false,
-        }
-    }
-
-    /// Returns the options that the action gives to a job or a schedule.
-    fn job_options(&self) -> Option<&JobOptions> {
-        match self {
-            Self::SubmitJob { spec, .. } => spec.job_options(),
-            Self::CreateSchedule { schedule, .. } => Some(&schedule.template.job_options),
-            Self::AlterSchedule { change, .. } => change.job_options.as_ref(),
-            _ => None,
         }
     }
 }
@@ -530,9 +462,7 @@ pub enum ReportBody {
     /// The worker returns the lease, on request or because it is shutting down. Nothing is in
     /// flight.
     Released,
-    /// A task failure in the form that older releases use. The job fails after several failures,
-    /// and a full disk pauses it. This release sends it only for permanent errors, and only while a
-    /// coordinator cannot read [`Self::FailedBy`].
+    /// A task failure, as the logs of release 0.1.0 have it. Nothing proposes it.
     Failed {
         /// The error.
         fault: Fault,

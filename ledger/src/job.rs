@@ -111,7 +111,7 @@ pub struct Job {
     /// The leases that were revoked when the job failed and are not yet returned, by task index and
     /// epoch.
     pub(crate) lingering: BTreeMap<(u32, Epoch), Lease>,
-    #[serde(with = "crate::version_1::job_body")]
+    #[serde(deserialize_with = "crate::version_1::read_job_body")]
     pub(crate) body: JobBody,
     pub(crate) notes: Vec<JobNote>,
     /// Whether notes were dropped because of the limit.

@@ -1,4 +1,4 @@
-//! Keeps the kinds of notes and errors from coordinators that cannot decode them.
+//! Keeps the kinds of notes and errors from coordinators of the release before, which cannot decode all.
 
 use holdfast_types::RunResult;
 
@@ -7,11 +7,7 @@ use crate::keep::LastExpiry;
 use crate::restore_test::RestoreTestChange;
 
 impl Action {
-    /// The command level from which every coordinator decodes all kinds of notes and errors.
-    pub const KINDS_LEVEL: u32 = 6;
-
-    /// Removes all kinds, and keeps the texts. This covers every command of a level below
-    /// [`Self::KINDS_LEVEL`] that has a note or an error. A later command needs no arm here.
+    /// Removes all kinds, and keeps the texts. A [new](Self::is_new) command needs no arm here.
     pub fn remove_kinds(&mut self) {
         match self {
             Self::Batch(actions) => actions.iter_mut().for_each(Self::remove_kinds),

@@ -92,8 +92,7 @@ impl Ledger {
         }
         let effects = step.into_effects();
         self.applied = position;
-        self.chain =
-            chain_digest::fold(self.chain, self.command_level, position, command, &outcome);
+        self.chain = chain_digest::fold(self.chain, position, command, &outcome);
         (outcome, effects)
     }
 

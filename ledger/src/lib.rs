@@ -63,8 +63,7 @@ pub use catalogue::{Catalogue, ComparedDatabase, LayerRecord};
 pub use chain_use::ChainUse;
 pub use codec::{decode_command, decode_outcome, encode_command, encode_outcome};
 pub use command::{
-    Action, CLOCK_TOLERANCE, COMMAND_LEVEL, Checkpoint, Command, Grant, PartRef, Report,
-    ReportBody, WRONG_CLOCK_LEVEL,
+    Action, CLOCK_TOLERANCE, COMMAND_LEVEL, Checkpoint, Command, Grant, PartRef, Report, ReportBody,
 };
 pub use effect::Effect;
 pub use file_list::ManifestEntry;

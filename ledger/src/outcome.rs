@@ -9,10 +9,6 @@ pub enum Outcome {
     Done,
     /// The requested state already held.
     NoOp,
-    /// Refused.
-    ///
-    /// At command level 0 the text enters the chain digest. A reworded message or hint needs a row
-    /// in `version_1::DIGEST_TEXTS`.
     Refused(Fault),
     /// The submitted job, or the existing job with the same request key.
     Job {

@@ -12,8 +12,7 @@ use serde::{Deserialize, Serialize};
 pub enum Setting {
     /// How long a worker may be silent before its leases end.
     LeaseTtl,
-    /// How often a task may fail without progress before its job fails. Applies only while a
-    /// coordinator of an older release leads; this release uses [`Self::OutageLimit`].
+    /// How often a task of release 0.1.0 could fail. It is not offered, and only its stored logs use it.
     MaxTaskAttempts,
     /// How long a failed task backs off before it is leased again; doubled with each failure in a
     /// row.
@@ -45,9 +44,8 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 
 impl Setting {
     /// Every setting that users see.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 9] = [
         Self::LeaseTtl,
-        Self::MaxTaskAttempts,
         Self::TaskBackoff,
         Self::PartSize,
         Self::SpanSize,
@@ -180,10 +178,10 @@ impl Settings {
 
     /// Sets a value, and returns whether it changed.
     pub(crate) fn set(&mut self, name: &str, value: u64) -> Result<bool, Fault> {
-        let setting = if name == Setting::RequireAuthentication.name() {
-            Setting::RequireAuthentication
-        } else {
-            Setting::from_name(name)?
+        let mut retired = [Setting::MaxTaskAttempts, Setting::RequireAuthentication].into_iter();
+        let setting = match retired.find(|setting| setting.name() == name) {
+            Some(setting) => setting,
+            None => Setting::from_name(name)?,
         };
         let range = setting.range();
         if !range.contains(&value) {

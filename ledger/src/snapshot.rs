@@ -9,9 +9,8 @@
 //! All integers are little endian. The last section says how many there were. Sections are at most
 //! a few MiB except for what one job's plans describe, so neither side ever holds the whole.
 //!
-//! In version 1 a payload is a bare positional value. That version is written while the command
-//! level is 0 and it can express the whole state. In version 2 a payload is a record with a version
-//! of its own (see `codec`). It is tagged, except that spans stay positional to save space.
+//! In version 1, which is only read, a payload is a bare positional value. In version 2 it is a record with a
+//! version of its own (see `codec`). It is tagged, except that spans stay positional to save space.
 //!
 //! # Invariants
 //! The bytes are a function of the state: two nodes in the same state write the same ones. What is
@@ -117,10 +116,6 @@ impl Tag {
     fn name(self) -> &'static str {
         let found = Self::ALL.into_iter().find(|(tag, _)| *tag == self);
         found.map_or("unknown", |(_, name)| name)
-    }
-
-    fn is_in_version_1(self) -> bool {
-        self as u8 <= Self::Keeps as u8
     }
 }
 

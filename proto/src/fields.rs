@@ -44,7 +44,7 @@ impl v1::Job {
     /// Returns what the job is for.
     #[must_use]
     pub fn purpose(&self) -> JobPurpose {
-        JobPurpose::find(&self.purpose, &self.description)
+        JobPurpose::find(&self.purpose).unwrap_or(JobPurpose::Ordinary)
     }
 
     /// Returns the kind of one of its notes or problems.
@@ -65,13 +65,8 @@ impl v1::Job {
     /// than was requested. Of several databases, the earliest counts.
     #[must_use]
     pub fn data_as_of(&self) -> String {
-        // Notes with the same text may differ in their times.
-        let typed = self.typed_notes.iter().filter_map(v1::TypedNote::read_kind);
-        let others = self
-            .notes
-            .iter()
-            .filter_map(|note| self.find_note_kind(note));
-        let times = typed.chain(others).filter_map(|kind| match kind {
+        let kinds = self.typed_notes.iter().filter_map(v1::TypedNote::read_kind);
+        let times = kinds.filter_map(|kind| match kind {
             NoteKind::DataAsOf(time) => Some(time),
             _ => None,
         });
@@ -102,11 +97,7 @@ impl v1::Job {
 
 fn find_note_kind(typed_notes: &[v1::TypedNote], note: &str) -> Option<NoteKind> {
     let typed = typed_notes.iter().find(|typed| typed.text == note);
-    NoteKind::find(typed.and_then(v1::TypedNote::read_kind), note)
-}
-
-fn find_error_kind(given: Option<&v1::FaultKind>, error: &str) -> Option<FaultKind> {
-    FaultKind::find(given.and_then(v1::FaultKind::read), error)
+    typed?.read_kind()
 }
 
 impl v1::ExportChunk {
@@ -121,7 +112,7 @@ impl v1::JobWait {
     /// Returns the underlying cause of its error.
     #[must_use]
     pub fn find_error_kind(&self) -> Option<FaultKind> {
-        find_error_kind(self.error_kind.as_ref(), &self.error)
+        self.error_kind.as_ref()?.read()
     }
 }
 
@@ -129,7 +120,7 @@ impl v1::FailedCheck {
     /// Returns the underlying cause of its error.
     #[must_use]
     pub fn find_error_kind(&self) -> Option<FaultKind> {
-        find_error_kind(self.error_kind.as_ref(), &self.error)
+        self.error_kind.as_ref()?.read()
     }
 }
 
@@ -137,7 +128,7 @@ impl v1::UndoPlan {
     /// Returns what the undo takes back.
     #[must_use]
     pub fn extent(&self) -> UndoExtent {
-        UndoExtent::find(&self.extent, &self.description)
+        UndoExtent::find(&self.extent).unwrap_or(UndoExtent::Transactions)
     }
 }
 

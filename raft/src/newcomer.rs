@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::core::Core;
-use crate::type_config::{LogId, Vote};
+use crate::type_config::Vote;
 use crate::wire::{ForwardReply, ForwardRequest};
 
 /// The leader that a newcomer follows.
@@ -49,24 +49,14 @@ impl Core {
     pub(crate) async fn follow(
         self: &Arc<Self>,
         vote: &Vote,
-        committed: Option<LogId>,
         from: NodeId,
         address: &str,
     ) -> Result<(), Fault> {
         if self.identity.may_vote() {
             return Ok(());
         }
-        let target = match self.leader.target(vote) {
-            Some(target) => target,
-            // A leader of an earlier version sends no address, so it cannot be asked. A commit in
-            // its own term proves that all earlier entries are committed.
-            None if address.is_empty() => {
-                let own = committed.filter(|id| id.leader_id.term == vote.leader_id.term);
-                let Some(own) = own else { return Ok(()) };
-                self.leader.confirm(*vote, own.index);
-                own.index
-            }
-            None => return Err(self.ask_for_confirmation(*vote, from, address)),
+        let Some(target) = self.leader.target(vote) else {
+            return Err(self.ask_for_confirmation(*vote, from, address));
         };
         if *self.applied.borrow() >= target {
             self.identity.record_caught_up().await?;

@@ -269,12 +269,7 @@ impl<S: StateMachine> Node<S> {
     /// `NotFound` if it was never a member. `FailedPrecondition` if it is the last one.
     pub async fn force_remove_node(&self, node: NodeId) -> Result<(), Fault> {
         let change = NodeChange::ForceRemove { node: node.0 };
-        match self.core.change(change).await {
-            // A leader of an earlier release cannot decode this request, but its normal removal has
-            // no majority check.
-            Err(fault) if fault.code == ErrorCode::InvalidArgument => self.remove_node(node).await,
-            done => done,
-        }
+        self.core.change(change).await
     }
 
     /// Replaces a coordinator with a new one in one step, after the new one has caught up.

@@ -163,7 +163,7 @@ impl RaftService {
             .await?;
         let from = NodeId(message.from);
         self.core
-            .follow(&request.vote, request.leader_commit, from, &message.address)
+            .follow(&request.vote, from, &message.address)
             .await?;
         let answer = self.core.raft.append_entries(request).await;
         let answer = answer.map_err(|error| self.engine_fault(error))?;
@@ -271,7 +271,7 @@ impl RaftService {
         let arrives = JoinPolicy::Arrives(JoinMode::Joining);
         let cluster = self.admit(sender, arrives).await?;
         self.core
-            .follow(&announcement.vote, None, NodeId(first.from), &first.address)
+            .follow(&announcement.vote, NodeId(first.from), &first.address)
             .await?;
         if announcement.length > MAX_SNAPSHOT_SIZE {
             return Err(spoiled(first.from, "exceeds the size limit"));

@@ -2,7 +2,7 @@
 
 use futures::future::BoxFuture;
 use holdfast_ledger::{COMMAND_LEVEL, LogPosition};
-use holdfast_types::{ClusterId, Digest, ErrorCode, Fault, NodeId};
+use holdfast_types::{ClusterId, Digest, Fault, NodeId};
 use openraft::{Instant, ServerState};
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,6 @@ use std::time::Duration;
 use crate::core::Core;
 use crate::leadership::{Participation, leadership_of};
 use crate::members::ClusterNode;
-use crate::peers::CallError;
 use crate::type_config::position_of;
 use crate::wire::{ForwardReply, ForwardRequest, NodeReport};
 
@@ -98,11 +97,6 @@ impl Core {
             {
                 Ok(ForwardReply::Report(report)) => Ok(report),
                 Ok(_) => Ok(NodeReport::default()),
-                // An earlier release cannot decode the request, but its refusal shows that it is
-                // running.
-                Err(CallError::Refused(fault)) if fault.code == ErrorCode::InvalidArgument => {
-                    Ok(NodeReport::default())
-                }
                 Err(error) => Err(error.into_fault()),
             }
         })

@@ -122,7 +122,7 @@ pub(crate) enum ForwardReply {
 /// The status that a node reports to the others.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NodeReport {
-    /// Its release. Empty for an earlier release, which sends no report.
+    /// Its release. Empty if it has sent no report.
     pub version: String,
     /// As [`crate::RaftStatus::storage_full`].
     pub storage_full: bool,

@@ -239,7 +239,7 @@ async fn a_failed_schedule_fires_once_and_resolves_once_across_a_change_of_leade
         assert!(!firing.contains("<!channel>"), "{firing}");
     }
 
-    command(&cluster, 0, &["notify", "drop", "dead"]).await;
+    command(&cluster, 0, &["notify", "remove", "dead"]).await;
     command(&cluster, 3, &["notify", "test", "dead"]).await;
     command(&cluster, 0, &["--json", "notify", "list"]).await;
     let audit = command(&cluster, 0, &["audit"]).await;

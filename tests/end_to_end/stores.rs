@@ -307,9 +307,9 @@ async fn a_connection_stands_for_a_place_and_is_checked_by_every_worker() {
     let file = cluster.directory().join("uri");
     std::fs::write(&file, &wrong).expect("a file");
     let path = file.to_str().expect("UTF-8");
-    let made = holdfast(&["connection", "create", "vault", "--uri-file", path]);
+    let made = holdfast(&["connection", "add", "vault", "--uri-file", path]);
     assert_eq!(made.code, 0, "{}", made.stderr);
-    let again = holdfast(&["connection", "create", "vault", "--as", "memory://x"]);
+    let again = holdfast(&["connection", "add", "vault", "--as", "memory://x"]);
     assert_eq!(again.code, 4, "{}", again.stderr);
     let checked = holdfast(&["connection", "check", "vault", "--transfer-mib", "1"]);
     assert_eq!(checked.code, 4, "{}", checked.stdout);
@@ -321,7 +321,7 @@ async fn a_connection_stands_for_a_place_and_is_checked_by_every_worker() {
 
     // Set the correct secret. The address is unchanged, so this is allowed at any time.
     std::fs::write(&file, weed.uri(&bucket, "")).expect("a file");
-    let altered = holdfast(&["connection", "alter", "vault", "--uri-file", path]);
+    let altered = holdfast(&["connection", "update", "vault", "--uri-file", path]);
     assert_eq!(altered.code, 0, "{}", altered.stderr);
     std::fs::remove_file(&file).expect("removed");
     let checked = holdfast(&[
@@ -351,13 +351,13 @@ async fn a_connection_stands_for_a_place_and_is_checked_by_every_worker() {
     let stores = ["external://vault/below".to_owned()];
     let job = backup(&cluster, &stores, Layer::Full(true)).await;
     cluster.until_fraction(job, 0.1).await;
-    let dropped = holdfast(&["connection", "drop", "vault"]);
+    let dropped = holdfast(&["connection", "remove", "vault"]);
     assert_eq!(dropped.code, 4, "a job uses it: {}", dropped.stdout);
     let full = cluster.succeeded(job).await;
     assert!(full.collection.starts_with("s3://"), "{}", full.collection);
     restore(&cluster, &stores, &full.as_of, "copy").await;
     accounts.assert_restored("copy", &full.as_of).await;
-    let dropped = holdfast(&["connection", "drop", "vault"]);
+    let dropped = holdfast(&["connection", "remove", "vault"]);
     assert_eq!(dropped.code, 0, "only a sweep was left: {}", dropped.stderr);
     let unknown = holdfast(&["backups", "list", "external://vault/below"]);
     assert_eq!(unknown.code, 3, "{}", unknown.stderr);

@@ -75,11 +75,6 @@ pub struct DeletionBurst {
     pub since: Timestamp,
 }
 
-impl DeletionBurst {
-    /// The command level from which every coordinator keeps it.
-    pub const LEVEL: u32 = 5;
-}
-
 impl LargeChange {
     /// The number that is remembered for each database.
     pub const MAX_KEPT: usize = 4;

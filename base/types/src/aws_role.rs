@@ -1,7 +1,5 @@
 //! The AWS roles that the URIs of stores and key management services name.
 
-pub(crate) mod assume_role;
-
 use std::fmt;
 
 /// A role to assume.

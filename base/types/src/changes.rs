@@ -392,12 +392,6 @@ impl ChangeFilter {
             customer: Customer::default(),
         }
     }
-
-    /// Whether release 0.3.0 would ignore a part of it.
-    #[must_use]
-    pub fn needs_level_3(&self) -> bool {
-        !self.transactions.is_empty() || !self.rows.is_empty()
-    }
 }
 
 /// Selects changes by the values of their rows. One change must pass both tests.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Shortfall, Timestamp, released_text};
+use crate::{Shortfall, Timestamp};
 
 /// The result of checking a member before any work starts.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -31,10 +31,9 @@ pub struct MemberCheck {
     /// For the check of a schedule, what it takes of the server at its peak, in sentences.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub costs: Vec<String>,
-    /// For a restore, the roles that it would create without a password. Read them with
-    /// [`Self::list_roles_without_password`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub roles_without_password: Option<Vec<String>>,
+    /// For a restore, the roles that it would create without a password.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub roles_without_password: Vec<String>,
     /// For a restore, the objects among the findings that it would leave out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_objects: Vec<String>,
@@ -109,19 +108,6 @@ impl MemberCheck {
     pub fn blocking(&self) -> impl Iterator<Item = &CheckFinding> {
         let blocks = |finding: &&CheckFinding| finding.level == CheckLevel::Blocks;
         self.findings.iter().filter(blocks)
-    }
-
-    /// Returns the roles that a restore would create without a password, also from the check of an older worker.
-    /// The names are escaped by [`str::escape_debug`].
-    #[must_use]
-    pub fn list_roles_without_password(&self) -> Vec<String> {
-        if let Some(roles) = &self.roles_without_password {
-            let escaped = roles.iter().map(|role| role.escape_debug().to_string());
-            return escaped.collect();
-        }
-        let findings = self.findings.iter();
-        let roles = findings.filter_map(released_text::read_role_without_password);
-        roles.map(str::to_owned).collect()
     }
 }
 

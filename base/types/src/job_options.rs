@@ -223,53 +223,6 @@ pub(crate) enum StoredOption {
     PrivateServer,
 }
 
-impl StoredOption {
-    /// Returns the command level that brought the option.
-    fn level(&self) -> u32 {
-        match self {
-            Self::Strict
-            | Self::ExcludeDatabases(_)
-            | Self::ExcludeSchemas(_)
-            | Self::ExcludeTables(_)
-            | Self::GlobalsOnly
-            | Self::NoGlobals
-            | Self::GiveUpAfter(_)
-            | Self::NameEnding(_)
-            | Self::Description(_)
-            | Self::Scratch(_)
-            | Self::RecoveryPoint(_)
-            | Self::UsesLog
-            | Self::LogPoint(_) => 1,
-            Self::Undo(undo) if undo.needs_level_3() => 3,
-            Self::Promotion(Promotion::Cutover) => 4,
-            Self::Shortfalls(_)
-            | Self::PointBudget(_)
-            | Self::Fallback(_)
-            | Self::Publication
-            | Self::AlertRows(_)
-            | Self::Condition(_)
-            | Self::Undo(_)
-            | Self::FirstTables(_) => 2,
-            Self::Compare
-            | Self::NextFull(_)
-            | Self::LaterChains(_)
-            | Self::NeedsNewWorker
-            | Self::Compact
-            | Self::NoChain
-            | Self::Standby(_)
-            | Self::Promotion(_) => 3,
-            Self::ExcludeTableData(_)
-            | Self::Replace
-            | Self::LaterTables(_)
-            | Self::SplitTables
-            | Self::ProveLimitMib(_)
-            | Self::Sample(_) => 4,
-            Self::Customer(_) | Self::Mask(_) | Self::RunSql(_) | Self::Refresh(_) => 5,
-            Self::Accept(_) | Self::OldServer(_) | Self::PrivateServer => 6,
-        }
-    }
-}
-
 impl From<JobOptions> for Vec<StoredOption> {
     fn from(options: JobOptions) -> Self {
         let patterns = |list: Vec<String>, option: fn(Vec<String>) -> StoredOption| {
@@ -395,17 +348,10 @@ impl JobOptions {
         *self == Self::default()
     }
 
-    /// Returns the command level of the first release that can decode these options.
+    /// Returns whether the release before cannot decode them.
     #[must_use]
-    pub fn level(&self) -> u32 {
-        let stored = Vec::<StoredOption>::from(self.clone());
-        stored.iter().map(StoredOption::level).fold(1, u32::max)
-    }
-
-    /// Returns whether an option is set that releases before 0.3.0 cannot decode.
-    #[must_use]
-    pub fn needs_level_2(&self) -> bool {
-        self.level() >= 2
+    pub fn is_new(&self) -> bool {
+        !self.accept.is_empty() || self.old_server.is_some() || self.private_server
     }
 
     /// Returns what a restore with these options is for.

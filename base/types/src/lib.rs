@@ -86,8 +86,6 @@ pub use access::{CollectionAccess, ConnectionRecord, LocalityStore};
 pub use alert_rule::{AlertRule, DeletionBurst, LargeChange};
 pub use aws_partition::aws_domain;
 pub use aws_role::AwsRole;
-#[expect(deprecated, reason = "released items stay")]
-pub use aws_role::assume_role::{AssumeRoleResponse, RoleCredentials};
 pub use cause::Cause;
 pub use chain_key::{ChainKey, KeyId};
 pub use comparison::{Comparison, LayerEnd, Mismatch, NextFull};
@@ -132,8 +130,6 @@ pub use party::Party;
 pub use position::{AsOf, Hlc, Position, PositionKind, Window};
 pub use printable::printable;
 pub use purpose::{JobPurpose, UndoExtent};
-#[allow(deprecated, reason = "it was released")]
-pub use restore_options::read_time_note;
 pub use restore_options::{
     ACCESS, MAX_NOTE_BYTES, NEXT_STEP, OPEN_EARLY, RestoreOptions, write_time_note,
 };

@@ -179,11 +179,6 @@ pub struct OpenTransaction {
     pub description: String,
 }
 
-impl OpenTransaction {
-    /// The command level from which a follow job records it.
-    pub const LEVEL: u32 = 5;
-}
-
 /// A follower's report about one database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogReport {
@@ -224,9 +219,6 @@ pub struct LogReport {
 }
 
 impl LogReport {
-    /// The command level from which every coordinator keeps what is reported of complete points.
-    pub const POINTS_LEVEL: u32 = 2;
-
     /// The maximum number of gaps in a report.
     pub const MAX_GAPS: usize = 8;
     /// The maximum length of each text in a report, in bytes.

@@ -16,9 +16,6 @@ pub struct LostCommits {
 }
 
 impl LostCommits {
-    /// The command level from which a job records them.
-    pub const LEVEL: u32 = 5;
-
     /// Returns the commits of both, such as those of two databases.
     #[must_use]
     pub fn join(self, other: Self) -> Self {

@@ -1,7 +1,7 @@
 //! What a job or an undo is for, as front ends learn it.
 
 use crate::undo::{Undo, UndoPart};
-use crate::{JobSpec, RestorePurpose, released_text};
+use crate::{JobSpec, RestorePurpose};
 
 /// Tells apart the jobs that share a [`JobKind`](crate::JobKind).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,11 +52,10 @@ impl JobPurpose {
         }
     }
 
-    /// Parses the stable name. Releases up to 0.5.0 give none, so their descriptions are recognised instead.
+    /// Parses the stable name.
     #[must_use]
-    pub fn find(name: &str, description: &str) -> Self {
-        let named = Self::ALL.into_iter().find(|known| known.as_str() == name);
-        named.unwrap_or_else(|| released_text::read_job_purpose(description))
+    pub fn find(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|known| known.as_str() == name)
     }
 }
 
@@ -95,10 +94,9 @@ impl UndoExtent {
         }
     }
 
-    /// Parses the stable name. Releases up to 0.5.0 give none, so their descriptions are recognised instead.
+    /// Parses the stable name.
     #[must_use]
-    pub fn find(name: &str, description: &str) -> Self {
-        let named = Self::ALL.into_iter().find(|known| known.as_str() == name);
-        named.unwrap_or_else(|| released_text::read_undo_extent(description))
+    pub fn find(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|known| known.as_str() == name)
     }
 }

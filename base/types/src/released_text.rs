@@ -1,15 +1,14 @@
 //! The only code that takes a decision from Holdfast's own sentences.
 //!
-//! Releases up to 0.5.0 give notes, errors and jobs no kinds. Their ledgers, workers and coordinators have only
-//! text, and so has a ledger whose coordinators are not all upgraded. This file recognises that text where a
-//! kind is missing. It has its own copy of each sentence, and never changes: old log entries are applied again.
+//! The notes and errors in the ledgers of releases up to 0.5.0 have no kinds, and neither have those that are stored
+//! during an upgrade. This file recognises their text. It has its own copy of each sentence, and never changes: old
+//! log entries are applied again.
 //!
 //! The module is private, so that other crates can only ask for a kind.
 
 mod stored_forms;
 
-use crate::check::CheckFinding;
-use crate::{FaultKind, JobPurpose, NoteKind, UndoExtent};
+use crate::{FaultKind, NoteKind};
 
 /// Recognises a note. A coordinator may have put a member's name before it.
 pub(crate) fn read_note(text: &str) -> Option<NoteKind> {
@@ -58,34 +57,6 @@ pub(crate) fn read_fault(message: &str) -> Option<FaultKind> {
     }
     let lacks_full = message.contains("no finished full backup");
     lacks_full.then_some(FaultKind::NoFullBackup)
-}
-
-/// Recognises a job by its description.
-pub(crate) fn read_job_purpose(description: &str) -> JobPurpose {
-    match description.split_once(' ') {
-        Some(("COMPACT", _)) => JobPurpose::Compaction,
-        Some(("UNDO", _)) => JobPurpose::Undo,
-        Some(("PROMOTION", _)) => JobPurpose::Promotion,
-        _ => JobPurpose::Ordinary,
-    }
-}
-
-/// Recognises an undo by its description.
-pub(crate) fn read_undo_extent(description: &str) -> UndoExtent {
-    if description.starts_with("UNDO CHANGES") {
-        UndoExtent::Period
-    } else if description.starts_with("UNDO DROP COLUMN") {
-        UndoExtent::DroppedColumns
-    } else {
-        UndoExtent::Transactions
-    }
-}
-
-/// Returns the role of a dry run's finding, if the role would get no password.
-pub(crate) fn read_role_without_password(finding: &CheckFinding) -> Option<&str> {
-    let role = finding.object.strip_prefix("role ")?;
-    let lacks_password = finding.what.starts_with("without a password: ");
-    lacks_password.then_some(role)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{NoteKind, Timestamp};
+use crate::Timestamp;
 
 /// The label of a note of the kind [`NoteKind::NextStep`].
 pub const NEXT_STEP: &str = "next: ";
@@ -20,16 +20,6 @@ pub const MAX_NOTE_BYTES: usize = 600;
 #[must_use]
 pub fn write_time_note(time: Timestamp) -> String {
     format!("data as of: {time}")
-}
-
-/// Returns the time of such a note. A member's name may precede it.
-#[deprecated = "match on `NoteKind::DataAsOf`"]
-#[must_use]
-pub fn read_time_note(note: &str) -> Option<Timestamp> {
-    match NoteKind::find(None, note)? {
-        NoteKind::DataAsOf(time) => Some(time),
-        _ => None,
-    }
 }
 
 /// The options of a restore. Sources that contain only rows support none of them.

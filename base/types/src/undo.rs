@@ -133,16 +133,6 @@ pub struct Undo {
     pub customer: Customer,
 }
 
-impl Undo {
-    /// Whether coordinators of release 0.3.0 cannot decode it.
-    #[must_use]
-    pub fn needs_level_3(&self) -> bool {
-        self.on_conflict == OnConflict::Merge
-            || self.allows_other_database
-            || self.part != UndoPart::Whole
-    }
-}
-
 impl fmt::Display for Undo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scope = &self.scope;

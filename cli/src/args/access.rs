@@ -48,7 +48,6 @@ pub struct LoginArgs {
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
     /// Add a token, and print its secret once
-    #[command(alias = "create")]
     Add {
         /// Its name; generated if left out
         name: Option<String>,
@@ -69,7 +68,7 @@ pub enum TokenCommand {
         name: Option<String>,
     },
     /// Remove a token; it stops working at once
-    #[command(aliases = ["revoke", "drop", "rm", "delete"])]
+    #[command(alias = "rm")]
     Remove {
         /// The token's name
         #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]

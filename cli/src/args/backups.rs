@@ -99,7 +99,7 @@ pub struct RemoveArgs {
     #[arg(long, value_name = "URI")]
     pub also: Vec<CollectionArg>,
     /// Remove the chain, after showing it. Without this, a terminal is asked
-    #[arg(long, short = 'y', alias = "apply")]
+    #[arg(long, short = 'y')]
     pub yes: bool,
     #[command(flatten)]
     pub keys: KeyArgs,
@@ -184,7 +184,7 @@ pub enum BackupsCommand {
     #[command(alias = "forget")]
     Expire(Box<ExpireArgs>),
     /// Remove one chain, after a dry run
-    #[command(aliases = ["drop", "rm", "delete"])]
+    #[command(alias = "rm")]
     Remove(Box<RemoveArgs>),
     /// Keep a chain, whatever the rules say, until it is unpinned
     Pin {

@@ -94,7 +94,7 @@ pub struct ChangesArgs {
 #[command(group(ArgGroup::new("changes").args(["transaction", "since", "dropped_column"]).required(true).multiple(true)))]
 pub struct UndoArgs {
     /// Write the rows, after showing the plan. Without this, a terminal is asked
-    #[arg(long, short = 'y', alias = "apply")]
+    #[arg(long, short = 'y')]
     pub yes: bool,
     /// Instead, write a script for review and for psql; - is standard output
     #[arg(long, value_name = "FILE", conflicts_with = "yes", value_hint = ValueHint::FilePath)]

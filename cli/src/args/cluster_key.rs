@@ -28,7 +28,7 @@ pub enum ClusterKeyCommand {
         force: bool,
     },
     /// Step 3: remove the old key from the key file
-    #[command(aliases = ["drop", "rm", "delete"])]
+    #[command(alias = "rm")]
     Remove {
         /// If the old key may still be needed, lock its holders out and keep it only for decrypting
         #[arg(long)]

@@ -7,13 +7,11 @@ use super::collection::CollectionArg;
 #[derive(Debug, Subcommand)]
 pub enum ConnectionCommand {
     /// Store a URI and its secrets under a name, for use as external://NAME/path
-    #[command(alias = "create")]
     Add(ConnectionArgs),
     /// Change the URI. Secrets can change at any time, the destination only while no job uses it
-    #[command(alias = "alter")]
     Update(ConnectionArgs),
     /// Remove a connection; the data in its store is kept
-    #[command(aliases = ["drop", "rm", "delete"])]
+    #[command(alias = "rm")]
     Remove {
         /// The connection's name
         name: String,

@@ -83,7 +83,7 @@ pub enum KeysCommand {
         further: NewKeyArgs,
     },
     /// Remove a key from a chain, using a key that currently opens it
-    #[command(aliases = ["drop", "rm", "delete"])]
+    #[command(alias = "rm")]
     Remove {
         #[command(flatten)]
         chain: ChainArgs,

@@ -234,10 +234,8 @@ pub struct LimitArgs {
 #[derive(Debug, Subcommand)]
 pub enum SourceCommand {
     /// Register a source
-    #[command(alias = "create")]
     Add(SourceArgs),
     /// Replace the members of a source; a member with the same server and role keeps its password
-    #[command(alias = "alter")]
     Update {
         #[command(flatten)]
         source: SourceArgs,
@@ -267,7 +265,7 @@ pub enum SourceCommand {
         name: Option<String>,
     },
     /// Remove a source; its backups are kept
-    #[command(aliases = ["drop", "rm", "delete"])]
+    #[command(alias = "rm")]
     Remove {
         /// The source's name
         name: String,
@@ -285,7 +283,7 @@ pub enum HoldCommand {
         hold: Option<u64>,
     },
     /// Remove the hold of a chain; no more incrementals can be appended to that chain
-    #[command(aliases = ["drop", "rm", "delete"])]
+    #[command(alias = "rm")]
     Remove {
         /// The hold to remove
         hold: u64,
@@ -334,7 +332,7 @@ pub enum WorkerCommand {
         worker: Option<String>,
     },
     /// Remove a missing worker from the list
-    #[command(aliases = ["rm", "drop", "delete"])]
+    #[command(alias = "rm")]
     Remove {
         /// The worker's name
         #[arg(value_name = "NAME")]
@@ -363,7 +361,7 @@ pub enum MemberCommand {
         replace: Option<u64>,
     },
     /// Remove a coordinator
-    #[command(aliases = ["rm", "drop", "delete"])]
+    #[command(alias = "rm")]
     Remove {
         /// The coordinator's number
         #[arg(value_name = "ID")]

@@ -5,7 +5,6 @@ use clap::{Args, Subcommand, ValueHint};
 #[derive(Debug, Subcommand)]
 pub enum NotifyCommand {
     /// Add a channel, or replace one
-    #[command(alias = "create")]
     Add(Box<ChannelArgs>),
     /// List the channels without their secrets, and the open notifications
     #[command(aliases = ["ls", "show"])]
@@ -16,7 +15,7 @@ pub enum NotifyCommand {
         name: String,
     },
     /// Remove a channel, and discard its undelivered messages
-    #[command(aliases = ["drop", "rm", "delete"])]
+    #[command(alias = "rm")]
     Remove {
         /// The channel's name
         name: String,

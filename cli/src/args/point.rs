@@ -10,7 +10,6 @@ use super::keys::KeyArgs;
 #[derive(Debug, Subcommand)]
 pub enum PointCommand {
     /// Have a complete point made, and return when it is durable
-    #[command(alias = "create")]
     Add(Box<CreatePointArgs>),
     /// List the named points of a collection; this needs no key
     #[command(alias = "ls")]

@@ -15,7 +15,6 @@ use super::times;
 #[derive(Debug, Subcommand)]
 pub enum ScheduleCommand {
     /// Add a schedule for recurring backups of a source
-    #[command(alias = "create")]
     Add(Box<CreateScheduleArgs>),
     /// List all schedules, newest first; within a pair, the incremental schedule comes first
     #[command(alias = "ls")]
@@ -26,10 +25,7 @@ pub enum ScheduleCommand {
         schedule: Option<String>,
     },
     /// Change a schedule, including the settings that it shares with its pair
-    #[command(
-        alias = "alter",
-        override_usage = "holdfast schedule update <SCHEDULE> <OPTIONS>..."
-    )]
+    #[command(override_usage = "holdfast schedule update <SCHEDULE> <OPTIONS>...")]
     Update(Box<AlterScheduleArgs>),
     /// Stop running a schedule until it is resumed. In a pair, a number pauses one half and the
     /// label pauses both
@@ -55,7 +51,7 @@ pub enum ScheduleCommand {
     },
     /// Remove a schedule; removing a full schedule also removes its incremental schedule. Its
     /// backups are kept, and its replication slots go after a last incremental
-    #[command(aliases = ["drop", "rm", "delete"])]
+    #[command(alias = "rm")]
     Remove {
         /// The schedule's number, or its label
         schedule: String,
@@ -227,8 +223,8 @@ mod tests {
                 .filter_map(|argument| argument.get_long());
             options.map(str::to_owned).collect()
         };
-        let create = options("create");
-        let alter = options("alter");
+        let create = options("add");
+        let alter = options("update");
         let exempt = [&FIXED[..], &AT_FIRST, &OTHERWISE].concat();
         for option in &create {
             let can_be_altered = alter.contains(option) || alter.contains(&format!("new-{option}"));

@@ -15,7 +15,6 @@ use super::times::{self, RestoreTime};
 #[derive(Debug, Subcommand)]
 pub enum StandbyCommand {
     /// Restore a database and keep it current; running it again continues the same standby
-    #[command(alias = "create")]
     Add {
         /// How far it stays behind the present, out of an accident's reach
         #[arg(long, value_name = "TIME")]

@@ -19,12 +19,11 @@ pub struct UserArgs {
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
     /// Add a user; `holdfast role grant` gives it rights
-    #[command(alias = "create")]
     Add(UserArgs),
     /// Change a user's password, which ends the user's logins and sessions
     Password(UserArgs),
     /// Remove a user, which ends the user's logins and sessions
-    #[command(aliases = ["drop", "rm", "delete"])]
+    #[command(alias = "rm")]
     Remove {
         /// The user's name
         name: String,

@@ -108,8 +108,7 @@ pub(super) async fn run(context: &Context, arguments: ClusterKeyArgs) -> Result<
 async fn fetch_keys(context: &Context) -> Result<v1::ClusterKeys, Fault> {
     let status = context.client()?.cluster_status().await?;
     status.cluster_keys.ok_or_else(|| {
-        Fault::unavailable("no leader has reported the keys")
-            .hint("try again; during an upgrade from release 0.1.0, finish that first")
+        Fault::unavailable("no leader has reported the keys").hint("try again in a few seconds")
     })
 }
 

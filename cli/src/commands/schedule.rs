@@ -30,7 +30,6 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
             let first_run = first_run.and_then(|time| time.parse().ok());
             print_resolved_time(context, "first run at", first_run);
             let label = arguments.label.clone();
-            let prove = arguments.prove.clone();
             let keys = arguments.keys.clone();
             let kdf = arguments.kdf.clone();
             let encryption = keys::read_keys(context, &keys, kdf.as_deref(), true).await?;
@@ -55,7 +54,6 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
                     label.escape_debug()
                 ));
             }
-            check_restore_test_kept(prove.as_deref(), &made.schedules)?;
             warn_of_broken_promise(context, &api, &made.schedules).await;
             let view = SchedulesView::from(made.schedules);
             context.output.result(&view, || view.text());
@@ -86,7 +84,6 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
         ScheduleCommand::Update(arguments) => {
             let encryption = keys::further(context, &arguments.keys).await?;
             let found = fetch_schedules(&api, &arguments.schedule).await?;
-            let prove = arguments.prove.clone();
             let update = v1::AlterScheduleRequest {
                 // Either schedule of a pair identifies both.
                 schedule: found.first().map_or(0, |schedule| schedule.id),
@@ -94,7 +91,6 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
                 ..alter(context, *arguments)?
             };
             let changed = update_schedule(context, &api, update).await?;
-            check_restore_test_kept(prove.as_deref(), &changed)?;
             let view = SchedulesView::from(changed);
             context.output.result(&view, || view.text());
             return Ok(Exit::Ok);
@@ -170,21 +166,6 @@ async fn warn_of_broken_promise(
                 name_server(member.name.as_str())
             ));
         }
-    }
-}
-
-/// Fails if a coordinator of an earlier release has ignored `--prove`.
-fn check_restore_test_kept(prove: Option<&str>, schedules: &[v1::Schedule]) -> Result<(), Fault> {
-    let when = prove.unwrap_or_default().trim();
-    let is_requested = !when.is_empty() && !when.eq_ignore_ascii_case("never");
-    // The full schedule comes last.
-    match schedules.last() {
-        Some(full) if is_requested && full.restore_test.is_none() => {
-            let message = format!("schedule {} was saved without its restore test", full.id);
-            Err(Fault::unsupported(message)
-                .hint("upgrade the coordinators, then add it with `holdfast schedule update`"))
-        }
-        _ => Ok(()),
     }
 }
 

@@ -26,8 +26,7 @@ pub(crate) async fn accept_if_same(
     };
     let comparison = match api.compare(request).await {
         Ok(comparison) if comparison.exists => comparison,
-        // The comparison fails on a cluster of an earlier release, and for a caller who is not an
-        // admin. The original error then stands.
+        // The comparison fails for a caller who is not an admin. The original error then stands.
         _ => return Err(refusal),
     };
     if comparison.differences.is_empty() {

@@ -113,7 +113,8 @@ impl DryRunView {
     /// Returns the escaped names of the roles that would be created without a password.
     pub(crate) fn list_roles_without_password(&self) -> impl Iterator<Item = String> {
         let checks = self.members.iter().flat_map(|member| &member.check);
-        checks.flat_map(MemberCheck::list_roles_without_password)
+        let roles = checks.flat_map(|check| &check.roles_without_password);
+        roles.map(|role| role.escape_debug().to_string())
     }
 
     /// Returns the number of findings that block the restore, whatever the user accepts.

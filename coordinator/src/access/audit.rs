@@ -79,9 +79,6 @@ pub(super) fn note_use(core: &Core, subject: &Subject) {
 /// Proposes what is pending. Returns whether that included attempts of strangers.
 async fn flush(core: &Core, with_strangers: bool) -> bool {
     let _flushing = core.access.flushing.lock().await;
-    if !core.replica.is_upgraded() {
-        return false;
-    }
     let is_stranger = |entry: &AuditEntry| entry.result == AuditResult::Unauthenticated;
     let (entries, used_tokens) = {
         let mut pending = core.access.pending.lock();

@@ -26,7 +26,6 @@ const LOGIN_LIFETIME: (Millis, Millis) = (Millis(12 * HOUR), Millis(30 * DAY));
 
 /// Makes a change. Returns whether everything already was as asked.
 async fn change(core: &Core, change: AccessChange) -> Result<bool, Fault> {
-    core.replica.await_upgrade().await?;
     let no_op = match core.replica.propose(Action::Access(change)).await? {
         Outcome::Done => false,
         Outcome::NoOp => true,

@@ -83,7 +83,7 @@ async fn round(core: &Core, term: &LeaderTerm) -> Result<Duration, Fault> {
         );
     }
     term.set_cluster_keys(v1::ClusterKeys { processes, needs });
-    if !pairs.is_empty() && core.replica.is_upgraded() {
+    if !pairs.is_empty() {
         let secrets = pairs.len();
         core.replica.make(Action::Reseal { pairs }).await?;
         tracing::info!(secrets, "secrets sealed with the current cluster key");

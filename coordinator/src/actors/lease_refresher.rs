@@ -23,7 +23,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 struct SentGrant {
     epoch: Epoch,
     access: Digest,
-    command_level: u32,
     session: SessionId,
 }
 
@@ -62,7 +61,6 @@ fn send_changed_grants(
             let current = SentGrant {
                 epoch: task.epoch,
                 access,
-                command_level: ledger.command_level(),
                 session,
             };
             if earlier.get(&task.id) != Some(&current)

@@ -1,6 +1,6 @@
 //! The outage watch records the outages that no worker reports: stores that the leader cannot write
 //! to, and members without a worker. The ledger ends the job when an outage exceeds its limit.
-//! Nothing is recorded until every coordinator can decode the outage commands.
+//! The watch also raises the command level, once every coordinator runs this release.
 
 use holdfast_ledger::{Action, COMMAND_LEVEL, Job, Ledger};
 use holdfast_types::{Fault, Millis, Party, Timestamp};
@@ -33,12 +33,9 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
 fn news(core: &Core, term: &LeaderTerm) -> Vec<Action> {
     let replica = &core.replica;
     let now = core.env.clock.now();
-    let higher = replica.read(Ledger::command_level) + 1..=COMMAND_LEVEL;
-    if let Some(level) = higher.rev().find(|level| all_read(core, *level)) {
+    let level = COMMAND_LEVEL;
+    if replica.read(Ledger::command_level) < level && all_read(core, level) {
         return vec![Action::RaiseLevel { level }];
-    }
-    if !replica.is_upgraded() {
-        return Vec::new();
     }
     replica.read(|ledger| {
         let jobs = ledger.open_jobs().filter(|job| job.may_wait());

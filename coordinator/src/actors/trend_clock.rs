@@ -26,9 +26,7 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
                     .collect();
                 (!days.is_empty()).then_some(Action::RecordTrends { days })
             });
-            if let Some(action) = action
-                && core.replica.decodes(action.level())
-            {
+            if let Some(action) = action {
                 let recorded = core.replica.make(action).await;
                 if let Err(fault) = recorded {
                     tracing::debug!(%fault, "the daily figures are not recorded yet");

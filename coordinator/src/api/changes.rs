@@ -8,7 +8,7 @@ use super::coordinator::Coordinator;
 use super::forwarding::CHECK_TIMEOUT;
 use crate::access::call;
 use crate::changes::{self, Continuation};
-use crate::jobs::undo::{find_undo_level, plan_undo, submit_undo};
+use crate::jobs::undo::{plan_undo, submit_undo};
 use crate::last_commits::{wait_for_changes, with_last_changes};
 
 impl Coordinator {
@@ -16,11 +16,6 @@ impl Coordinator {
         &self,
         request: v1::ListChangesRequest,
     ) -> Result<v1::ListChangesResponse, Fault> {
-        let has_row_filter = !request.columns.is_empty() || !request.condition.is_empty();
-        changes::check_level(
-            self.core(),
-            changes::find_level(has_row_filter, request.customer.as_ref()),
-        )?;
         let forwarding = self.forward_to_leader(
             CHECK_TIMEOUT,
             request.clone(),
@@ -84,7 +79,6 @@ impl Coordinator {
         &self,
         request: v1::UndoRequest,
     ) -> Result<v1::UndoPlan, Fault> {
-        changes::check_level(self.core(), find_undo_level(&request))?;
         let forwarding = self.forward_to_leader(
             CHECK_TIMEOUT,
             request.clone(),
@@ -110,7 +104,6 @@ impl Coordinator {
         &self,
         mut request: v1::UndoRequest,
     ) -> Result<v1::SubmitJobResponse, Fault> {
-        changes::check_level(self.core(), find_undo_level(&request))?;
         self.ensure_key(&mut request.request_key);
         let forwarding = self.forward_to_leader(
             CHECK_TIMEOUT,

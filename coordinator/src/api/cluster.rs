@@ -256,17 +256,7 @@ pub(super) fn merge(
     own: v1::ClusterStatusResponse,
     leaders: v1::ClusterStatusResponse,
 ) -> v1::ClusterStatusResponse {
-    let reports_health = |coordinator: &v1::Coordinator| !coordinator.version.is_empty();
-    let coordinators = if leaders.coordinators.iter().any(reports_health) {
-        leaders.coordinators
-    } else {
-        // A leader of an earlier release reports only the coordinators' identities.
-        let all = leaders.coordinators.into_iter();
-        all.map(|coordinator| completed(coordinator, &own.coordinators))
-            .collect()
-    };
     v1::ClusterStatusResponse {
-        coordinators,
         node: own.node,
         applied_index: own.applied_index,
         ledger_digest: own.ledger_digest,
@@ -275,58 +265,5 @@ pub(super) fn merge(
         catching_up: own.catching_up,
         authentication_required: own.authentication_required,
         ..leaders
-    }
-}
-
-/// Completes the leader's entry for a coordinator with this node's view of its health.
-fn completed(leaders: v1::Coordinator, own: &[v1::Coordinator]) -> v1::Coordinator {
-    match own
-        .iter()
-        .find(|coordinator| coordinator.node == leaders.node)
-    {
-        Some(own) => v1::Coordinator {
-            version: own.version.clone(),
-            silent_since: own.silent_since.clone(),
-            storage_full: own.storage_full,
-            catching_up: own.catching_up,
-            ..leaders
-        },
-        None => leaders,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_leader_of_an_earlier_release_hides_no_dead_coordinator() {
-        let since = "2026-12-23T10:00:00Z";
-        let status = |node, coordinator| v1::ClusterStatusResponse {
-            node,
-            coordinators: vec![coordinator],
-            ..v1::ClusterStatusResponse::default()
-        };
-        let dead = v1::Coordinator {
-            node: 3,
-            silent_since: since.to_owned(),
-            ..v1::Coordinator::default()
-        };
-        let listed = v1::Coordinator {
-            node: 3,
-            matched_index: 7,
-            ..v1::Coordinator::default()
-        };
-        let merged = merge(status(2, dead.clone()), status(1, listed.clone()));
-        assert_eq!(merged.node, 2);
-        let seen = &merged.coordinators[0];
-        assert_eq!((seen.silent_since.as_str(), seen.matched_index), (since, 7));
-        // A leader of this release has better information than this node.
-        let up = v1::Coordinator {
-            version: VERSION.to_owned(),
-            ..listed
-        };
-        let merged = merge(status(2, dead), status(1, up.clone()));
-        assert_eq!(merged.coordinators, [up]);
     }
 }

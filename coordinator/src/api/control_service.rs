@@ -100,15 +100,10 @@ macro_rules! call_kind {
 /// Implements the service from the table of calls in `holdfast_client`.
 macro_rules! implement_service {
     (
-        required { $(
+        unary { $(
             $(#[$call_doc:meta])*
             $call:ident($call_request:ident) -> $call_response:ident:
                 $call_kind:ident, $call_limit:ident;
-        )* }
-        added { $(
-            $(#[$added_doc:meta])*
-            $added:ident($added_request:ident) -> $added_response:ident:
-                $added_kind:ident, $added_limit:ident, else $lack:literal;
         )* }
         queries { $(
             $(#[$query_doc:meta])*
@@ -139,16 +134,6 @@ macro_rules! implement_service {
                 let kind = call_kind!($call_kind);
                 self.requests
                     .unary(request, kind, self.limits.$call_limit, |api, message| api.$call(message))
-                    .await
-            })*
-
-            $(async fn $added(
-                &self,
-                request: Request<v1::$added_request>,
-            ) -> Result<Response<v1::$added_response>, Status> {
-                let kind = call_kind!($added_kind);
-                self.requests
-                    .unary(request, kind, self.limits.$added_limit, |api, message| api.$added(message))
                     .await
             })*
 

@@ -96,7 +96,7 @@ pub(super) fn followed(job: &Job, context: ViewContext<'_>) -> Vec<v1::FollowedD
                 .as_ref()
                 .map(open_transaction_view),
             error: database.error.clone().unwrap_or_default(),
-            error_kind: database.error_kind.as_deref().map(Into::into),
+            error_kind: database.find_error_kind().as_ref().map(Into::into),
             complete_until: database
                 .complete_until
                 .map(|time| time.to_string())

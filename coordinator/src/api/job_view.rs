@@ -255,10 +255,8 @@ fn texts<'a>(job: &Job, notes: impl Iterator<Item = &'a JobNote>) -> Vec<String>
 
 fn list_typed_notes(job: &Job) -> Vec<v1::TypedNote> {
     let notes = job.problems().named.iter().chain(job.notes());
-    let typed = notes.filter_map(|note| {
-        let kind = note.kind.as_deref()?;
-        Some(v1::TypedNote::new(show_note(job, note), kind))
-    });
+    let typed =
+        notes.filter_map(|note| Some(v1::TypedNote::new(show_note(job, note), &note.find_kind()?)));
     typed.collect()
 }
 

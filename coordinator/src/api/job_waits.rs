@@ -36,7 +36,7 @@ pub(super) fn job_waits(
             name,
             since: outage.since.to_string(),
             error: outage.fault.to_string(),
-            error_kind: outage.fault.kind.as_deref().map(Into::into),
+            error_kind: outage.fault.find_kind().as_ref().map(Into::into),
             gives_up: outage.failed_at.plus(left).to_string(),
         }
     });

@@ -47,24 +47,12 @@ impl ChainMember {
         self.name() == later.name() && self.server != later.server
     }
 
-    /// Adds the specification's options to a query, because an order to a worker does not carry
-    /// those options.
+    /// Adds the later chains to a query, because an order's specification does not carry them.
     fn extend(&self, query: &ChangeQuery) -> ChangeQuery {
-        let options = &self.spec.job_options;
-        let has_new_filter = matches!(query, ChangeQuery::List(filter) if filter.needs_level_3());
-        let has_customer = !options.customer.is_empty()
-            || matches!(query, ChangeQuery::List(filter) if !filter.customer.is_empty());
-        if !has_new_filter && !has_customer && options.level() < 3 {
-            return query.clone();
-        }
-        let extended = ChangeQuery::Extended {
+        ChangeQuery::Extended {
             query: Box::new(query.clone()),
-            later_chains: options.later_chains.clone(),
-        };
-        if has_customer {
-            return ChangeQuery::OfCustomer(Box::new(extended));
+            later_chains: self.spec.job_options.later_chains.clone(),
         }
-        extended
     }
 
     /// Gives the member the address of its counterpart in the named source, or else in the source
@@ -408,7 +396,7 @@ impl<'a> ChainSearch<'a> {
             spec,
             query: member.extend(query),
         }));
-        ask_until_answered(core, &present.term, &place, request, "read changes").await
+        ask_until_answered(core, &present.term, &place, request).await
     }
 
     pub(crate) async fn ask_all<T: DeserializeOwned>(

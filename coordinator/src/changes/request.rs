@@ -21,12 +21,6 @@ const CLOCK_LEAD: Millis = Millis(5 * 60_000);
 /// The number of transactions that one request may name.
 const MAX_TRANSACTIONS: usize = 10_000;
 
-/// The command level of the coordinators that know the filters of rows.
-pub(crate) const FILTER_LEVEL: u32 = 3;
-
-/// The command level of the coordinators that know customers.
-pub(crate) const CUSTOMER_LEVEL: u32 = 5;
-
 /// How long one call works before it returns a continuation. The timeouts of clients are longer.
 const CALL_TIME: Duration = Duration::from_secs(35);
 
@@ -118,25 +112,6 @@ fn read_transactions(text: &str) -> Result<Vec<TransactionId>, Fault> {
 
 pub(crate) fn read_kinds(kinds: &[String]) -> Result<Vec<ChangeKind>, Fault> {
     kinds.iter().map(|kind| kind.parse()).collect()
-}
-
-/// Returns the command level of the first release that ignores no part of a request.
-pub(crate) fn find_level(has_filters: bool, customer: Option<&v1::Customer>) -> u32 {
-    match customer {
-        Some(_) => CUSTOMER_LEVEL,
-        None if has_filters => FILTER_LEVEL,
-        None => 0,
-    }
-}
-
-/// Refuses a request that a leader below its level would partly ignore, as long as the cluster may
-/// have such a leader.
-pub(crate) fn check_level(core: &Core, level: u32) -> Result<(), Fault> {
-    if level > 0 && !core.replica.decodes(level) {
-        let message = "a coordinator of an earlier release does not know these options";
-        return Err(Fault::precondition(message).hint("upgrade all coordinators first"));
-    }
-    Ok(())
 }
 
 impl ChangeRequest {

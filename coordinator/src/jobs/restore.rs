@@ -187,7 +187,7 @@ async fn resolve(
         shortfalls.extend(find_departed_tables(parsed, &found.chain, &plan, newest)?);
     }
     check_shortfalls(&shortfalls, &parsed.job_options.accept)?;
-    let fallback = find_fallback(core, parsed, &found, (newest, plan.at), log_point.as_ref());
+    let fallback = find_fallback(parsed, &found, (newest, plan.at), log_point.as_ref());
     let mut fallback = Box::pin(fallback).await?;
     // The recovery point is what a lost server may cost. This one answers.
     if commits.lacks_point

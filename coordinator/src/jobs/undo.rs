@@ -11,9 +11,7 @@ use holdfast_types::{
 
 use crate::access::call;
 use crate::changes::chains::{ChainMember, ChainSearch};
-use crate::changes::request::{
-    ChangeRequest, Continuation, FILTER_LEVEL, check_patterns, find_level, read_kinds,
-};
+use crate::changes::request::{ChangeRequest, Continuation, check_patterns, read_kinds};
 use crate::changes::transactions::find_transactions;
 use crate::changes::views;
 use crate::core::Core;
@@ -76,15 +74,12 @@ impl ResolvedUndo {
             return Err(Fault::invalid(message).hint("give a period instead of the transactions"));
         };
         // The later chains show which rows were moved or replaced since.
-        if let Some(newest) = chains.first()
-            && core.replica.decodes(FILTER_LEVEL)
-        {
+        if let Some(newest) = chains.first() {
             let room = MAX_CHAINS.saturating_sub(chains.len());
             let following = search.open_following(newest, room).await?;
             chains.splice(..0, following.into_iter().rev());
         }
         let mut member = join_chains(chains)?;
-        member.spec.job_options.needs_new_worker = undo.part != UndoPart::Whole;
         member.spec.job_options.customer = undo.customer.clone();
         member.spec.job_options.accept = request.accept.clone();
         if !undo.allows_other_database {
@@ -134,12 +129,6 @@ fn check_not_lost(ledger: &Ledger, member: &ChainMember, undo: &Undo) -> Result<
         }
     }
     Ok(())
-}
-
-/// Returns the command level of the first release that ignores none of a request's options.
-pub(crate) fn find_undo_level(request: &v1::UndoRequest) -> u32 {
-    let has_filters = read_part(request).is_ok_and(|part| part != UndoPart::Whole);
-    find_level(has_filters, request.customer.as_ref())
 }
 
 fn read_part(request: &v1::UndoRequest) -> Result<UndoPart, Fault> {

@@ -18,6 +18,8 @@ const MAX_SLOTS: u32 = 1024;
 const MAX_HELD: usize = 2 * MAX_SLOTS as usize;
 /// The maximum length of a version string.
 const MAX_VERSION: usize = 128;
+/// The beginnings of the versions before the last release.
+const RETIRED_RELEASES: [&str; 5] = ["0.1.", "0.2.", "0.3.", "0.4.", "0.5."];
 /// The interval between checks whether the other process with the same id is still alive.
 const DUPLICATE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How late a dead process's in-flight messages may arrive. Only a later message proves that it is
@@ -66,6 +68,18 @@ pub(super) fn read_hello(hello: v1::Hello) -> Result<WorkerHello, Fault> {
         return Err(Fault::invalid(format!(
             "worker {worker} sent too many leases or too long a version in its hello"
         )));
+    }
+    if RETIRED_RELEASES
+        .iter()
+        .any(|release| hello.version.starts_with(release))
+    {
+        let message = format!(
+            "worker {worker} runs release {}, which cannot work in this cluster",
+            hello.version
+        );
+        return Err(
+            Fault::unsupported(message).hint("install the coordinators' release on its machine")
+        );
     }
     Ok(WorkerHello {
         worker,
@@ -275,14 +289,15 @@ mod tests {
             };
             assert_eq!(shares_key(&key, &hello), expected, "{hello:?}");
         }
-        assert!(shares_key(&key, &hello()), "release 0.1.0 names no keys");
+        assert!(shares_key(&key, &hello()), "it names no keys");
     }
 
     #[test]
     fn nonsense_is_refused_by_name() {
         assert!(read_hello(hello()).is_ok());
         type Damage = fn(&mut v1::Hello);
-        let cases: [(Damage, &str); 6] = [
+        let cases: [(Damage, &str); 7] = [
+            (|hello| hello.version = "0.5.0".into(), "runs release 0.5.0"),
             (|hello| hello.worker = "../w".into(), "worker \"../w\""),
             (|hello| hello.worker = String::new(), "not a legal name"),
             (|hello| hello.locality = "eu".into(), "key=value"),

@@ -19,12 +19,14 @@ pub(super) async fn remember_logins(core: &Core, encoded: &[u8]) {
 }
 
 async fn propose_stronger(core: &Core, encoded: &[u8]) -> Result<(), Fault> {
+    if !core.replica.is_upgraded() {
+        return Ok(());
+    }
     let seen: SeenLogins = from_json(encoded, "logins")?;
     for (address, login) in core.replica.read(|ledger| find_stronger(ledger, &seen)) {
-        let action = Action::RememberLogin { address, login };
-        if core.replica.decodes(action.level()) {
-            core.replica.make(action).await?;
-        }
+        core.replica
+            .make(Action::RememberLogin { address, login })
+            .await?;
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use holdfast_ledger::{Checkpoint, Report, ReportBody};
 use holdfast_proto::{
     CheckAnswer, HoldAnswer, Lease, LeaseReport, LeaseReportBody, fault_to_wire, v1, wire_to_fault,
 };
-use holdfast_types::{DeletionBurst, Fault, LogReport, LostCommits, NodeId, OpenTransaction};
+use holdfast_types::Fault;
 use prost::Message;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -283,7 +283,7 @@ async fn handle_task_report(
                 worker: announced.worker.clone(),
                 incarnation: announced.incarnation,
                 sequence: report.sequence,
-                report: into_ledger(core, report),
+                report: into_ledger(report),
                 bytes,
             };
             match present.committer.submit(incoming).await {
@@ -321,7 +321,7 @@ async fn say_goodbye(core: &Core, present: &TermHandle, announced: &WorkerHello)
     }
 }
 
-fn into_ledger(core: &Core, report: LeaseReport) -> Report {
+fn into_ledger(report: LeaseReport) -> Report {
     let body = match report.body {
         LeaseReportBody::Plan {
             batch,
@@ -365,14 +365,6 @@ fn into_ledger(core: &Core, report: LeaseReport) -> Report {
             }
         }
         LeaseReportBody::Done { rows, fingerprint } => ReportBody::Done { rows, fingerprint },
-        LeaseReportBody::Notes { problems, .. }
-            if !problems.is_empty() && !core.replica.all_decode() =>
-        {
-            for_earlier_release(core.replica.older(), &problems[0])
-        }
-        LeaseReportBody::Held { .. } if !core.replica.all_decode() => {
-            for_earlier_release(core.replica.older(), "the database has very many tables")
-        }
         LeaseReportBody::Notes {
             notes,
             problems,
@@ -383,70 +375,17 @@ fn into_ledger(core: &Core, report: LeaseReport) -> Report {
             kinds,
         },
         LeaseReportBody::Held { relations } => ReportBody::Held { relations },
-        LeaseReportBody::Collected(mut report) => {
-            if !core.replica.decodes(LogReport::POINTS_LEVEL) {
-                (report.complete_until, report.hindrance) = (None, None);
-                report.large_changes.clear();
-            }
-            if !core.replica.decodes(DeletionBurst::LEVEL) {
-                for change in &mut report.large_changes {
-                    change.burst = None;
-                }
-            }
-            if !core.replica.decodes(OpenTransaction::LEVEL) {
-                report.open_transaction = None;
-            }
-            ReportBody::Collected(report)
-        }
-        LeaseReportBody::CommitsLost(commits) if core.replica.decodes(LostCommits::LEVEL) => {
-            ReportBody::CommitsLost(commits)
-        }
-        LeaseReportBody::CommitsLost(LostCommits { first, last, .. }) => ReportBody::Notes {
-            notes: vec![format!(
-                "the server lacks the commits from {first} to {last}, which the collection has"
-            )],
-            problems: Vec::new(),
-            kinds: Default::default(),
-        },
+        LeaseReportBody::Collected(report) => ReportBody::Collected(report),
+        LeaseReportBody::CommitsLost(commits) => ReportBody::CommitsLost(commits),
         LeaseReportBody::Released => ReportBody::Released,
-        LeaseReportBody::Failed { fault } if core.replica.is_upgraded() => ReportBody::FailedBy {
+        LeaseReportBody::Failed { fault } => ReportBody::FailedBy {
             party: fault.party,
             fault,
         },
-        // A coordinator of an older release counts failures and soon gives up, so hide transient
-        // ones from it.
-        LeaseReportBody::Failed { fault } if fault.is_retryable() => ReportBody::Released,
-        LeaseReportBody::Failed { fault } => ReportBody::Failed { fault },
     };
     Report {
         task: report.lease.task,
         epoch: report.lease.epoch,
         body,
-    }
-}
-
-/// Replaces a report that a coordinator of an earlier release cannot decode. The job fails, as it
-/// would in that release. If no such coordinator is known, as in the first seconds of a cluster,
-/// the task is only repeated.
-fn for_earlier_release(older: Option<NodeId>, reason: &str) -> ReportBody {
-    let Some(node) = older else {
-        return ReportBody::Released;
-    };
-    let hint = format!("coordinator {node} runs a release that cannot record this: upgrade it");
-    let fault = Fault::precondition(reason).hint(hint);
-    ReportBody::Failed { fault }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_problem_is_never_dropped_during_an_upgrade() {
-        assert_eq!(for_earlier_release(None, "no table"), ReportBody::Released);
-        let ReportBody::Failed { fault } = for_earlier_release(Some(NodeId(3)), "no table") else {
-            panic!("the task must fail");
-        };
-        assert_eq!((&*fault.message, fault.is_retryable()), ("no table", false));
     }
 }

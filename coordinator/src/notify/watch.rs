@@ -38,7 +38,7 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
             let has_channels = core
                 .replica
                 .read(|ledger| ledger.channels().next().is_some());
-            if has_channels && core.replica.is_upgraded() {
+            if has_channels {
                 let updated = round(&core, &api, began.saturating_sub(term.began)).await;
                 if let Err(fault) = updated {
                     tracing::debug!(%fault, "notifications are not updated yet");

@@ -150,10 +150,6 @@ pub(crate) async fn alter(
             )
         })?;
     }
-    // Refuse before the first change, not between two.
-    if (test.is_some() || request.keep_calendar.is_some()) && !core.replica.all_decode() {
-        core.replica.await_upgrade().await?;
-    }
     // A batch would change the retention even if the rest were refused.
     let mut steps = Vec::new();
     if change != ScheduleChange::default() {

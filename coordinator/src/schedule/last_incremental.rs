@@ -29,8 +29,6 @@ use crate::core::Core;
 use crate::jobs::backup::{Additions, submit_scheduled, writer};
 use crate::submit::propose;
 
-/// The command level that has [`NextFull`].
-const NEXT_FULL_LEVEL: u32 = 3;
 /// How long a full waits for the last incremental to be submitted.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// How much of that goes to a follower that fails. After an outage, it is back a little later than the full.
@@ -192,7 +190,7 @@ fn find_follower<'a>(ledger: &'a Ledger, full: &BackupSpec) -> Option<(&'a Job, 
     // Without a recovery point, a one-shot command exits after its full, and would leave the older
     // chain's hold behind.
     let goes_on = full.job_options.recovery_point.is_some();
-    if !goes_on || !full.kind.is_logged() || ledger.command_level() < NEXT_FULL_LEVEL {
+    if !goes_on || !full.kind.is_logged() {
         return None;
     }
     let job = ledger.follower(former_hold(ledger, full)?.id)?;

@@ -1,6 +1,6 @@
 //! Brings schedules back to the present, after a clock that was ahead has been corrected.
 
-use holdfast_ledger::{Action, CLOCK_TOLERANCE, Ledger, ScheduleRecord, WRONG_CLOCK_LEVEL};
+use holdfast_ledger::{Action, CLOCK_TOLERANCE, Ledger, ScheduleRecord};
 use holdfast_types::{Millis, RequestKey, ScheduleId, ScheduledLayer, Timestamp};
 use std::time::Duration;
 
@@ -42,9 +42,6 @@ impl ClockWatch {
             return;
         }
         self.checked = None;
-        if !core.replica.decodes(WRONG_CLOCK_LEVEL) {
-            return;
-        }
         tracing::warn!("the clock has gone back: planning the schedules' next runs again");
         for rewind in rewinds {
             if let Err(fault) = core.replica.make(rewind).await {

@@ -12,15 +12,10 @@ pub type JobStream = BoxStream<'static, Result<v1::Job, Fault>>;
 /// Declares the trait from [the table of calls](crate::control_calls).
 macro_rules! declare_api {
     (
-        required { $(
+        unary { $(
             $(#[$call_doc:meta])*
             $call:ident($call_request:ident) -> $call_response:ident:
                 $call_kind:ident, $call_limit:ident;
-        )* }
-        added { $(
-            $(#[$added_doc:meta])*
-            $added:ident($added_request:ident) -> $added_response:ident:
-                $added_kind:ident, $added_limit:ident, else $lack:literal;
         )* }
         queries { $(
             $(#[$query_doc:meta])*
@@ -46,15 +41,6 @@ macro_rules! declare_api {
 
             $($(#[$call_doc])*
             async fn $call(&self, request: v1::$call_request) -> Result<v1::$call_response, Fault>;)*
-
-            $($(#[$added_doc])*
-            async fn $added(
-                &self,
-                request: v1::$added_request,
-            ) -> Result<v1::$added_response, Fault> {
-                let _ = request;
-                Err(Fault::unsupported($lack))
-            })*
 
             $($(#[$query_doc])*
             async fn $query(

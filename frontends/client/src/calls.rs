@@ -12,15 +12,13 @@
 /// | `IdempotentChange` | yes |
 /// | `Submission` | yes, with a request key |
 ///
-/// Put a new call under `added`. Its method then has a default, so that implementations for an earlier
-/// release still compile. The methods of `queries` and `orders` take the fields of their request, and
-/// those of `orders` return nothing.
+/// The methods of `queries` and `orders` take the fields of their request, and those of `orders` return nothing.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! control_calls {
     ($consumer:ident) => {
         $consumer! {
-            required {
+            unary {
                 /// Starts a backup.
                 submit_backup(SubmitBackupRequest) -> SubmitJobResponse: Submission, long;
                 /// Starts a restore.
@@ -91,68 +89,46 @@ macro_rules! control_calls {
                 disallow_store(AllowedStore) -> AllowStoreResponse: Change, short;
                 /// Entries of the audit log, newest first.
                 list_audit(ListAuditRequest) -> ListAuditResponse: Read, short;
-            }
-            added {
                 /// Has a complete point made, and names it once it is durable.
-                create_point(CreatePointRequest) -> NamedPoints: Read, long,
-                    else "this cluster has no named points";
+                create_point(CreatePointRequest) -> NamedPoints: Read, long;
                 /// Has the followers store the commits so far, before a removal or a restore outside the cluster.
-                collect_commits(CollectCommitsRequest) -> CollectCommitsResponse: Read, long,
-                    else "this cluster is too old to collect the last commits: upgrade it";
+                collect_commits(CollectCommitsRequest) -> CollectCommitsResponse: Read, long;
                 /// Lists the named points of a collection, oldest first.
-                list_points(ListPointsRequest) -> NamedPoints: Read, long,
-                    else "this cluster has no named points";
+                list_points(ListPointsRequest) -> NamedPoints: Read, long;
                 /// Lists the records that restore tests have left in a collection.
-                list_test_records(ListTestRecordsRequest) -> ListTestRecordsResponse: Read, long,
-                    else "this cluster keeps no records of restore tests";
+                list_test_records(ListTestRecordsRequest) -> ListTestRecordsResponse: Read, long;
                 /// Lists the transactions that a collection has kept. See [`crate::changes`] for long answers.
-                list_changes(ListChangesRequest) -> ListChangesResponse: Read, long,
-                    else "this cluster cannot read or undo changes";
+                list_changes(ListChangesRequest) -> ListChangesResponse: Read, long;
                 /// Returns the versions of one row.
-                show_row(ShowRowRequest) -> ShowRowResponse: Read, long,
-                    else "this cluster cannot read or undo changes";
+                show_row(ShowRowRequest) -> ShowRowResponse: Read, long;
                 /// Compares an undo with the live rows, without changing any.
-                plan_undo(UndoRequest) -> UndoPlan: Read, long,
-                    else "this cluster cannot read or undo changes";
+                plan_undo(UndoRequest) -> UndoPlan: Read, long;
                 /// Starts an undo.
-                submit_undo(UndoRequest) -> SubmitJobResponse: Submission, long,
-                    else "this cluster cannot read or undo changes";
+                submit_undo(UndoRequest) -> SubmitJobResponse: Submission, long;
                 /// Starts a job that keeps a standby current.
-                create_standby(CreateStandbyRequest) -> SubmitJobResponse: Submission, long,
-                    else "this cluster has no standbys";
+                create_standby(CreateStandbyRequest) -> SubmitJobResponse: Submission, long;
                 /// Starts the promotion of a standby.
-                promote_standby(SubmitRestoreRequest) -> SubmitJobResponse: Submission, long,
-                    else "this cluster has no standbys";
+                promote_standby(SubmitRestoreRequest) -> SubmitJobResponse: Submission, long;
                 /// Starts the promotion of a cutover, which waits for that command's orders.
-                prepare_cutover(SubmitRestoreRequest) -> SubmitJobResponse: Submission, long,
-                    else "this cluster is too old for this cutover: upgrade it";
+                prepare_cutover(SubmitRestoreRequest) -> SubmitJobResponse: Submission, long;
                 /// Says why a database's backups could not go on with its standby's server.
-                check_cutover(CheckCutoverRequest) -> CheckCutoverResponse: Read, long,
-                    else "this cluster is too old for this cutover: upgrade it";
+                check_cutover(CheckCutoverRequest) -> CheckCutoverResponse: Read, long;
                 /// Records that a cutover has moved databases, and lets their backups follow.
-                complete_cutover(CompleteCutoverRequest) -> CompleteCutoverResponse: IdempotentChange, long,
-                    else "this cluster is too old for this cutover: upgrade it";
+                complete_cutover(CompleteCutoverRequest) -> CompleteCutoverResponse: IdempotentChange, long;
                 /// Keeps a chain from expiring, or ends that.
-                pin_backup(PinBackupRequest) -> PinBackupResponse: IdempotentChange, long,
-                    else "this cluster has no pins";
+                pin_backup(PinBackupRequest) -> PinBackupResponse: IdempotentChange, long;
                 /// Starts a copy of chains into another collection.
-                submit_copy(SubmitCopyRequest) -> SubmitJobResponse: Submission, long,
-                    else "this cluster has no copies";
+                submit_copy(SubmitCopyRequest) -> SubmitJobResponse: Submission, long;
                 /// Selects a state of one database, to be read with [`Self::read_export`].
-                open_export(OpenExportRequest) -> OpenExportResponse: Read, long,
-                    else "this cluster has no exports";
+                open_export(OpenExportRequest) -> OpenExportResponse: Read, long;
                 /// Returns the next bytes of an export.
-                read_export(ReadExportRequest) -> ExportChunk: Read, long,
-                    else "this cluster has no exports";
+                read_export(ReadExportRequest) -> ExportChunk: Read, long;
                 /// Checks a request that would add something, and compares it with what the cluster has.
-                compare(CompareRequest) -> Comparison: Read, long,
-                    else "this cluster cannot compare a request with its state";
+                compare(CompareRequest) -> Comparison: Read, long;
                 /// Returns the daily figures of a source.
-                list_trends(ListTrendsRequest) -> ListTrendsResponse: Read, short,
-                    else "this cluster keeps no daily figures";
+                list_trends(ListTrendsRequest) -> ListTrendsResponse: Read, short;
                 /// Keeps a warning out of the cluster's health until a time.
-                acknowledge_warning(Acknowledgement) -> Acknowledgement: IdempotentChange, short,
-                    else "this cluster cannot acknowledge warnings";
+                acknowledge_warning(Acknowledgement) -> Acknowledgement: IdempotentChange, short;
             }
             queries {
                 /// Returns one job.

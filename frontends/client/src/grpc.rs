@@ -83,15 +83,10 @@ macro_rules! call {
 /// Implements the client from [the table of calls](crate::control_calls).
 macro_rules! implement_client {
     (
-        required { $(
+        unary { $(
             $(#[$call_doc:meta])*
             $call:ident($call_request:ident) -> $call_response:ident:
                 $call_kind:ident, $call_limit:ident;
-        )* }
-        added { $(
-            $(#[$added_doc:meta])*
-            $added:ident($added_request:ident) -> $added_response:ident:
-                $added_kind:ident, $added_limit:ident, else $lack:literal;
         )* }
         queries { $(
             $(#[$query_doc:meta])*
@@ -115,13 +110,6 @@ macro_rules! implement_client {
                 request: v1::$call_request,
             ) -> Result<v1::$call_response, Fault> {
                 call!(self, $call_kind, $call_limit, $call, request)
-            })*
-
-            $(async fn $added(
-                &self,
-                request: v1::$added_request,
-            ) -> Result<v1::$added_response, Fault> {
-                call!(self, $added_kind, $added_limit, $added, request)
             })*
 
             $(async fn $query(

@@ -144,14 +144,7 @@ impl Health {
             in_time(api.list_jobs(jobs))
         );
         match sources {
-            Ok(list) if list.tells_databases => health.sources = list.sources,
-            Ok(list) if list.tells_protection => {
-                health.sources = list.sources;
-                let message = "the leader runs an earlier release, which cannot tell whether databases are protected";
-                health.unanswered.push(Fault::unsupported(message));
-            }
-            Ok(_) => health.unanswered.push(Fault::unsupported("this coordinator runs an earlier release, which cannot report up to when sources are protected",
-            )),
+            Ok(list) => health.sources = list.sources,
             Err(fault) => health.unanswered.push(fault),
         }
         match schedules {

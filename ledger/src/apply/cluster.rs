@@ -33,10 +33,7 @@ impl Apply<'_> {
         if level <= self.ledger.command_level {
             return Outcome::NoOp;
         }
-        if self.ledger.command_level == 0 {
-            // Releases may have hashed different texts so far. From here on they all agree.
-            self.ledger.chain = Digest::default();
-        }
+        self.ledger.chain = Digest::default();
         self.ledger.command_level = level;
         Outcome::Done
     }

@@ -351,7 +351,7 @@ impl Apply<'_> {
         self.advance_job(task.job);
     }
 
-    /// Handles a task failure in the form that older releases report. The task is retried a few
+    /// Handles a task failure in a log of release 0.1.0. The task is retried a few
     /// times, and a full disk pauses the job.
     fn task_failed(&mut self, task: TaskId, fault: &Fault) {
         let at = self.at;

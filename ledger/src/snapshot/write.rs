@@ -22,22 +22,9 @@ impl Ledger {
     /// # Errors
     /// Any error from the writer.
     pub fn write_snapshot(&self, output: &mut impl Write) -> io::Result<()> {
-        let mut probe = SectionWriter {
-            output: &mut *output,
-            mode: WriteMode::Probe,
-            next: 0,
-        };
-        let (mode, version) = match self.write_sections(&mut probe) {
-            Ok(()) => (WriteMode::Version1, 1),
-            Err(_) => (WriteMode::Version2, SNAPSHOT_VERSION),
-        };
         output.write_all(MAGIC)?;
-        output.write_all(&version.to_le_bytes())?;
-        self.write_sections(&mut SectionWriter {
-            output,
-            mode,
-            next: 0,
-        })
+        output.write_all(&SNAPSHOT_VERSION.to_le_bytes())?;
+        self.write_sections(&mut SectionWriter { output, next: 0 })
     }
 
     fn write_sections(&self, sections: &mut SectionWriter<'_, impl Write>) -> io::Result<()> {
@@ -101,32 +88,17 @@ pub(crate) fn digest(ledger: &Ledger) -> Digest {
     sink.0.finish()
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum WriteMode {
-    /// Writes nothing, and fails at the first section that version 1 cannot express.
-    Probe,
-    Version1,
-    Version2,
-}
-
 /// Writes a snapshot's sections in order.
 struct SectionWriter<'a, W> {
     output: &'a mut W,
-    mode: WriteMode,
     next: u32,
 }
 
 impl<W: Write> SectionWriter<'_, W> {
     fn put<T: Serialize>(&mut self, tag: Tag, value: &T) -> io::Result<()> {
-        let too_new = || io::Error::other(format!("version 1 cannot express the {}", tag.name()));
-        let payload = match self.mode {
-            WriteMode::Probe if tag.is_in_version_1() && codec::is_positional(value) => {
-                return Ok(());
-            }
-            WriteMode::Probe => return Err(too_new()),
-            WriteMode::Version1 => codec::positional(value, Vec::new()).ok_or_else(too_new)?,
-            WriteMode::Version2 if tag == Tag::Chunks => codec::encode(value),
-            WriteMode::Version2 => codec::encode_tagged(value),
+        let payload = match tag {
+            Tag::Chunks => codec::encode_compact(value),
+            _ => codec::encode_tagged(value),
         };
         let digest = section_digest(self.next, tag as u8, &payload);
         self.output.write_all(&[tag as u8])?;
@@ -159,9 +131,6 @@ impl<W: Write> SectionWriter<'_, W> {
 
     fn job(&mut self, job: &Job) -> io::Result<()> {
         self.put(Tag::Job, job)?;
-        if self.mode != WriteMode::Version2 && !job.findings().is_empty() {
-            self.put(Tag::Findings, &(job.id, job.findings()))?;
-        }
         for (place, step) in (0u32..).zip(&job.tasks.plans.steps) {
             if let Some(draft) = &step.draft {
                 self.chunks(job, ChunkOwner::Draft(place), draft.segment.chunks())?;

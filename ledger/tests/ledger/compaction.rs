@@ -3,7 +3,7 @@
 use holdfast_ledger::{Command, LayerRecord, Outcome, decode_command, encode_command};
 use holdfast_types::{BackupSpec, Digest, ErrorCode, HoldUse, JobSpec, JobState, Timestamp};
 
-use crate::compat::fixture;
+use crate::compat::read_fixture;
 use crate::specs::{self, COLLECTION, compaction, full, incremental};
 use crate::world::World;
 
@@ -139,7 +139,7 @@ fn merged(spec: &mut BackupSpec) -> &mut Vec<(holdfast_types::LayerPath, Digest)
 }
 
 #[test]
-fn a_compaction_is_read_and_written_as_ever() {
+fn a_compaction_of_version_1_is_read() {
     let (mut world, layers) = with_chain();
     let merged: Vec<_> = layers.iter().collect();
     let command = Command {
@@ -147,6 +147,6 @@ fn a_compaction_is_read_and_written_as_ever() {
         at: Timestamp::from_millis(50_000),
         action: world.submission(JobSpec::Backup(compaction(&merged, &MEMBERS))),
     };
-    let kept = fixture("ledger-v1/compaction.bin", &encode_command(&command));
+    let kept = read_fixture("ledger-v1/compaction.bin", &encode_command(&command));
     assert_eq!(decode_command(&kept), Ok(command));
 }

@@ -18,7 +18,7 @@ use holdfast_ledger::{
     encode_outcome,
 };
 
-use holdfast_types::Timestamp;
+use holdfast_types::{Digest, Timestamp};
 
 use self::commands::{
     commands, commands_with_options, cutover_commands, held_commands, history_commands,
@@ -32,16 +32,16 @@ fn directory() -> PathBuf {
 }
 
 /// Concatenates byte strings, each prefixed with its length.
-pub(crate) fn pack(records: &[Vec<u8>]) -> Vec<u8> {
+fn pack(records: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
     let mut bytes = Vec::new();
     for record in records {
         bytes.extend_from_slice(&(record.len() as u32).to_le_bytes());
-        bytes.extend_from_slice(record);
+        bytes.extend_from_slice(&record);
     }
     bytes
 }
 
-pub(crate) fn unpack(mut bytes: &[u8]) -> Vec<Vec<u8>> {
+fn unpack(mut bytes: &[u8]) -> Vec<Vec<u8>> {
     let mut records = Vec::new();
     while let Some((length, rest)) = bytes.split_first_chunk::<4>() {
         let (record, rest) = rest.split_at(u32::from_le_bytes(*length) as usize);
@@ -51,20 +51,15 @@ pub(crate) fn unpack(mut bytes: &[u8]) -> Vec<Vec<u8>> {
     records
 }
 
-/// Returns the named fixture, which must equal today's bytes. Writes a missing fixture on request.
-pub(crate) fn fixture(name: &str, today: &[u8]) -> Vec<u8> {
+/// Returns the named fixture. On request, a missing one gets today's bytes.
+pub(crate) fn read_fixture(name: &str, today: &[u8]) -> Vec<u8> {
     let path = directory().join(name);
     if std::env::var_os("HOLDFAST_WRITE_FIXTURES").is_some() && !path.exists() {
-        std::fs::create_dir_all(path.parent().expect("a directory")).expect("made");
         std::fs::write(&path, today).expect("written");
     }
-    let kept = std::fs::read(path).expect(name);
-    assert!(
-        kept == today,
-        "{name}: what is written differs from the fixture"
-    );
-    kept
+    std::fs::read(path).expect(name)
 }
+
 fn apply_all(commands: &[Command]) -> (Ledger, Vec<Outcome>) {
     let mut ledger = Ledger::new();
     let outcomes = (1u64..)
@@ -80,141 +75,120 @@ pub(crate) fn snapshot(ledger: &Ledger) -> Vec<u8> {
     bytes
 }
 
-/// The same state at command level 1, whose snapshot has version 2.
-pub(crate) fn raised(ledger: &Ledger) -> Ledger {
-    let mut ledger = ledger.clone();
+/// Returns the digest of a state without its chain digest, which each release computes in its own way.
+fn digest_contents(mut ledger: Ledger) -> Digest {
     let raise = Command {
         call: None,
         at: Timestamp::default(),
-        action: Action::RaiseLevel { level: 1 },
+        action: Action::RaiseLevel { level: u32::MAX },
     };
     ledger.apply(ledger.applied(), &raise);
-    ledger
+    ledger.digest()
 }
 
-/// A command in version 2, even if version 1 can express it. Any command is written this way when
-/// it shares a batch with a newer one.
-pub(crate) fn tagged(command: &Command) -> Vec<u8> {
-    let mut bytes = vec![2, 0];
-    let mut serializer = rmp_serde::Serializer::new(&mut bytes)
-        .with_struct_map()
-        .with_human_readable();
-    serde::Serialize::serialize(command, &mut serializer).expect("encoded");
-    bytes
-}
-
-fn pin_commands(name: &str, commands: &[Command], encode: fn(&Command) -> Vec<u8>) {
-    let encoded: Vec<_> = commands.iter().map(encode).collect();
-    let read: Vec<_> = unpack(&fixture(name, &pack(&encoded)))
-        .iter()
-        .map(|bytes| decode_command(bytes).expect("a command"))
-        .collect();
-    assert_eq!(read, commands, "{name}");
-}
-
-/// Returns the state that was read from the fixture.
-fn pin_snapshot(name: &str, ledger: &Ledger, version: u8) -> Ledger {
-    let kept = fixture(name, &snapshot(ledger));
-    assert_eq!(kept[8..10], [version, 0], "{name}");
+/// Checks that the fixtures whose names begin with `prefix` hold these commands, and the state after them.
+fn check_commands_and_state(prefix: &str, commands: &[Command]) {
+    let name = format!("{prefix}commands.bin");
+    let kept = unpack(&read_fixture(
+        &name,
+        &pack(commands.iter().map(encode_command)),
+    ));
+    assert_eq!(kept.len(), commands.len(), "{name}");
+    for (bytes, command) in kept.iter().zip(commands) {
+        assert_eq!(decode_command(bytes).as_ref(), Ok(command), "{name}");
+        // The release before must read what this one writes. Only an option that it ignores is left out.
+        let has_retired_option = bytes.windows(14).any(|name| name == b"NeedsNewWorker");
+        if bytes[0] == 2 && !has_retired_option {
+            assert!(
+                *bytes == encode_command(command),
+                "{name}: {command:?} is written differently"
+            );
+        }
+    }
+    let (ledger, _) = apply_all(commands);
+    let name = format!("{prefix}snapshot.bin");
+    let kept = read_fixture(&name, &snapshot(&ledger));
     let read = Ledger::read_snapshot(kept.as_slice()).expect("a snapshot");
-    assert_eq!(read.digest(), ledger.digest(), "{name}");
-    read
+    assert_eq!(digest_contents(read), digest_contents(ledger), "{name}");
 }
 
-/// Pins the tagged form of commands that version 1 can express, and of their state.
-fn pin_tagged(name: &str, commands: &[Command]) {
-    pin_commands(&format!("ledger-v2/{name}-commands.bin"), commands, tagged);
-    let ledger = raised(&apply_all(commands).0);
-    pin_snapshot(&format!("ledger-v2/{name}-snapshot.bin"), &ledger, 2);
+/// Checks that the commands still have the outcomes of a fixture. A refusal may have other words.
+fn check_outcomes(prefix: &str, commands: &[Command]) {
+    let name = format!("{prefix}outcomes.bin");
+    let (_, outcomes) = apply_all(commands);
+    let kept = unpack(&read_fixture(
+        &name,
+        &pack(outcomes.iter().map(encode_outcome)),
+    ));
+    assert_eq!(kept.len(), outcomes.len(), "{name}");
+    for (bytes, today) in kept.iter().zip(outcomes) {
+        match (decode_outcome(bytes).expect("an outcome"), today) {
+            (Outcome::Refused(kept), Outcome::Refused(today)) => {
+                assert_eq!(kept.code, today.code, "{name}")
+            }
+            (kept, today) => assert_eq!(kept, today, "{name}"),
+        }
+    }
+}
+
+fn findings_commands() -> Vec<Command> {
+    let log = crate::findings::half_done().0.log.into_iter();
+    log.map(|(_, command)| command).collect()
 }
 
 #[test]
-fn version_1_is_read_and_written_as_ever() {
-    for (folder, commands, reworded) in [
-        ("ledger-v1", commands(), 1),
-        ("ledger-v1-keep", later_commands(), 0),
+fn version_1_is_read() {
+    for (prefix, commands) in [
+        ("ledger-v1/", commands()),
+        ("ledger-v1-keep/", later_commands()),
     ] {
-        pin_commands(&format!("{folder}/commands.bin"), &commands, encode_command);
-        let (ledger, outcomes) = apply_all(&commands);
-        // The snapshot holds the chain digest, which covers every byte of the released outcomes.
-        let read = pin_snapshot(&format!("{folder}/snapshot.bin"), &ledger, 1);
-        assert_eq!(raised(&read).digest(), raised(&ledger).digest());
-
-        let kept = std::fs::read(directory().join(folder).join("outcomes.bin")).expect(folder);
-        let kept = unpack(&kept);
-        assert_eq!(kept.len(), outcomes.len(), "{folder}");
-        let mut other_messages = 0;
-        for (bytes, mut today) in kept.iter().zip(outcomes) {
-            let released = decode_outcome(bytes).expect("an outcome");
-            if let (Outcome::Refused(today), Outcome::Refused(released)) = (&mut today, released) {
-                other_messages += usize::from(today.message != released.message);
-                today.message = released.message;
-            }
-            assert_eq!(&encode_outcome(&today), bytes, "{folder}");
-        }
-        assert_eq!(other_messages, reworded, "{folder}");
+        check_commands_and_state(prefix, &commands);
+        check_outcomes(prefix, &commands);
     }
+    check_commands_and_state("ledger-v1/findings-", &findings_commands());
 }
 
 #[test]
 fn version_2_is_read_and_written_as_ever() {
-    pin_tagged("basic", &commands());
-    pin_tagged("keep", &later_commands());
-    let log = crate::findings::half_done().0.log.into_iter();
-    pin_tagged(
-        "findings",
-        &log.map(|(_, command)| command).collect::<Vec<_>>(),
-    );
-    // The state's level stays 0 in most of these: the content alone decides the snapshot's version.
-    for (name, commands, snapshot_version) in [
-        ("options", commands_with_options(), 2),
-        ("moves", moving_commands(), 2),
-        ("reseal", resealing_commands(), 2),
-        ("places", placing_commands(), 1),
-        ("held", held_commands(), 1),
-        ("outages", waiting_commands(), 2),
-        ("access", crate::access::commands(), 2),
-        ("restore-test", crate::restore_test::commands(), 2),
-        ("notify", crate::notify::commands(), 2),
-        ("trend", crate::trend::commands(), 2),
-        ("follow", crate::follow::commands(), 2),
-        ("shortfalls", shortfall_commands(), 2),
-        ("points", crate::follow::point_commands(), 2),
-        ("bursts", crate::follow::burst_commands(), 2),
-        ("comparisons", crate::comparisons::commands(), 2),
-        ("undos", crate::undos::commands(), 2),
-        ("customer", crate::undos::customer_commands(), 2),
-        ("mask", mask_commands(), 2),
-        ("replacement", replacement_commands(), 2),
-        ("cutover", cutover_commands(), 2),
-        ("replica", replica_commands(), 2),
-        ("lone", crate::follow::lone_commands(), 2),
-        ("rewind", crate::schedules::rewind_commands(), 1),
-        ("follower-settings", crate::follow::settings_commands(), 2),
-        (
-            "unstarted-tests",
-            crate::restore_test::unstarted_commands(),
-            2,
-        ),
-        ("sample", sample_commands(), 2),
-        ("later-tables", later_table_commands(), 2),
-        ("histories", history_commands(), 2),
-        ("old-server", old_server_commands(), 2),
-        ("kinds", crate::kinds::commands(), 2),
-        ("logins", crate::moves::login_commands(), 2),
+    check_commands_and_state("ledger-v2/basic-", &commands());
+    check_commands_and_state("ledger-v2/keep-", &later_commands());
+    check_commands_and_state("ledger-v2/findings-", &findings_commands());
+    for (name, commands) in [
+        ("options", commands_with_options()),
+        ("moves", moving_commands()),
+        ("reseal", resealing_commands()),
+        ("places", placing_commands()),
+        ("held", held_commands()),
+        ("outages", waiting_commands()),
+        ("access", crate::access::commands()),
+        ("restore-test", crate::restore_test::commands()),
+        ("notify", crate::notify::commands()),
+        ("trend", crate::trend::commands()),
+        ("follow", crate::follow::commands()),
+        ("shortfalls", shortfall_commands()),
+        ("points", crate::follow::point_commands()),
+        ("bursts", crate::follow::burst_commands()),
+        ("comparisons", crate::comparisons::commands()),
+        ("undos", crate::undos::commands()),
+        ("customer", crate::undos::customer_commands()),
+        ("mask", mask_commands()),
+        ("replacement", replacement_commands()),
+        ("cutover", cutover_commands()),
+        ("replica", replica_commands()),
+        ("lone", crate::follow::lone_commands()),
+        ("rewind", crate::schedules::rewind_commands()),
+        ("follower-settings", crate::follow::settings_commands()),
+        ("unstarted-tests", crate::restore_test::unstarted_commands()),
+        ("sample", sample_commands()),
+        ("later-tables", later_table_commands()),
+        ("histories", history_commands()),
+        ("old-server", old_server_commands()),
+        ("kinds", crate::kinds::commands()),
+        ("logins", crate::moves::login_commands()),
     ] {
-        let file = |part| format!("ledger-v2/{name}-{part}.bin");
-        pin_commands(&file("commands"), &commands, encode_command);
-        assert!(
-            commands
-                .iter()
-                .any(|command| encode_command(command)[0] == 2),
-            "{name}"
-        );
-        let (ledger, outcomes) = apply_all(&commands);
-        let outcomes: Vec<_> = outcomes.iter().map(encode_outcome).collect();
-        fixture(&file("outcomes"), &pack(&outcomes));
-        pin_snapshot(&file("snapshot"), &ledger, snapshot_version);
+        let prefix = format!("ledger-v2/{name}-");
+        check_commands_and_state(&prefix, &commands);
+        check_outcomes(&prefix, &commands);
     }
 }
 

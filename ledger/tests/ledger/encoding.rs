@@ -29,10 +29,13 @@ fn what_was_encoded_is_decoded() {
 
 #[test]
 fn damage_is_named() {
-    let raise = Action::RaiseLevel { level: 1 };
-    for (actions, version) in [(Vec::new(), 1), (vec![raise], 2)] {
-        let bytes = encode_command(&command(Action::Batch(actions)));
-        assert_eq!(bytes[0], version);
+    // In version 1: the time, and a batch of none.
+    let positional = vec![1, 0, 0, 1, 0];
+    for bytes in [
+        positional,
+        encode_command(&command(Action::RaiseLevel { level: 1 })),
+    ] {
+        assert!(decode_command(&bytes).is_ok());
         for cut in 0..bytes.len() {
             let fault = decode_command(&bytes[..cut]).expect_err("cut short");
             assert_eq!(fault.code, ErrorCode::Corrupted);

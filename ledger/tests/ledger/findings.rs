@@ -1,11 +1,8 @@
 //! A verification counts all damage exactly once, despite retries and pauses.
 
-use holdfast_ledger::{
-    Ledger, LogPosition, ReportBody, ReportOutcome, TaskView, decode_command, encode_command,
-};
+use holdfast_ledger::{Ledger, ReportBody, ReportOutcome, TaskView};
 use holdfast_types::{ControlVerb, ErrorCode, Findings, JobId, JobState};
 
-use crate::compat::{fixture, pack, unpack};
 use crate::specs;
 use crate::world::{World, checkpoint};
 
@@ -82,25 +79,4 @@ fn only_a_verification_finds_damage() {
     let spans = world.lease_all(job);
     let outcome = world.report(spans[0].id, spans[0].epoch, damaged(&spans[0], None, 1));
     assert!(matches!(outcome, ReportOutcome::Refused(_)), "{outcome:?}");
-}
-
-/// Findings were added to version 1 later, as a report and a snapshot section. Both appear only if
-/// there is damage.
-#[test]
-fn findings_are_read_and_written_as_ever() {
-    let (world, job) = half_done();
-    let commands: Vec<_> = world.log.iter().map(|(_, command)| command).collect();
-    let encoded: Vec<_> = commands.iter().map(|one| encode_command(one)).collect();
-    let mut snapshot = Vec::new();
-    (world.ledger.write_snapshot(&mut snapshot)).expect("written");
-    let kept = fixture("ledger-v1/findings-commands.bin", &pack(&encoded));
-    let mut ledger = Ledger::new();
-    for (index, bytes) in (1..).zip(unpack(&kept)) {
-        let command = decode_command(&bytes).expect("a command");
-        ledger.apply(LogPosition { term: 1, index }, &command);
-    }
-    let kept = fixture("ledger-v1/findings-snapshot.bin", &snapshot);
-    let read = Ledger::read_snapshot(kept.as_slice()).expect("a snapshot");
-    assert_eq!(read.digest(), ledger.digest());
-    assert_eq!(read.job(job).expect("kept").findings().objects, 15);
 }

@@ -125,7 +125,7 @@ fn point_report(chain: &FollowedChain, point: Option<u64>, error: Option<&str>) 
 /// Returns the commands of a follower that finds a burst of deletions.
 pub(crate) fn burst_commands() -> Vec<Command> {
     let mut chain = FollowedChain::new();
-    let level = DeletionBurst::LEVEL;
+    let level = 5;
     chain.world.done(Action::RaiseLevel { level });
     let mut body = report(chain.layer.end, 30, false);
     if let ReportBody::Collected(report) = &mut body {
@@ -159,7 +159,6 @@ pub(crate) fn point_commands() -> Vec<Command> {
             request: TimeRequest::Latest,
         });
     }
-    assert_eq!(chain.world.submission(spec.clone()).level(), 2);
     chain.world.submit(spec);
     let log = chain.world.log.into_iter();
     log.map(|(_, command)| command).collect()

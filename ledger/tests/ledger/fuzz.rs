@@ -13,7 +13,7 @@ use holdfast_types::{
 };
 use proptest::prelude::*;
 
-use crate::compat::{raised, snapshot, tagged};
+use crate::compat::snapshot;
 use crate::findings::with_findings;
 use crate::leader::{perform, work};
 use crate::world::{World, key};
@@ -504,18 +504,13 @@ fn party(by: u16) -> Option<Party> {
     ][usize::from(by % 4)]
 }
 
-/// Replaces the ledger by one read from its own snapshot. Checks the tagged snapshot too.
+/// Replaces the ledger by one read from its own snapshot.
 fn reload(world: &mut World) {
-    let read_back = |ledger: &Ledger| {
-        let bytes = snapshot(ledger);
-        let read = Ledger::read_snapshot(bytes.as_slice()).expect("it was just written");
-        assert!(snapshot(&read) == bytes);
-        assert_eq!(read.pending_effects(), ledger.pending_effects());
-        read
-    };
-    let tagged = read_back(&raised(&world.ledger));
-    world.ledger = read_back(&world.ledger);
-    assert_eq!(raised(&world.ledger).digest(), tagged.digest());
+    let bytes = snapshot(&world.ledger);
+    let read = Ledger::read_snapshot(bytes.as_slice()).expect("it was just written");
+    assert!(snapshot(&read) == bytes);
+    assert_eq!(read.pending_effects(), world.ledger.pending_effects());
+    world.ledger = read;
 }
 
 pub(crate) fn replay(world: &World) -> Ledger {
@@ -575,9 +570,7 @@ proptest! {
         prop_assert_eq!(replayed.digest(), world.ledger.digest());
         prop_assert_eq!(replayed.chain_digest(), world.ledger.chain_digest());
         for (_, command) in &world.log {
-            for bytes in [encode_command(command), tagged(command)] {
-                prop_assert_eq!(&decode_command(&bytes).expect("a command"), command);
-            }
+            prop_assert_eq!(&decode_command(&encode_command(command)).expect("a command"), command);
         }
         world.run_to_end();
         prop_assert_eq!(replay(&world).digest(), world.ledger.digest());

@@ -203,7 +203,6 @@ fn invalid_changes_are_refused() {
         (remove("more"), ErrorCode::NotFound),
         (open(1, &long, "app"), ErrorCode::InvalidArgument),
     ] {
-        assert_eq!(action.level(), 1);
         assert_eq!(world.refused(action).code, code);
     }
 }

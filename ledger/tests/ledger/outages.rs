@@ -394,27 +394,6 @@ fn the_level_of_commands_only_grows_and_is_kept() {
 }
 
 #[test]
-fn what_a_person_asks_for_has_the_level_of_its_newest_part() {
-    let set = |name: &str| Action::SetSetting {
-        name: name.to_owned(),
-        value: 1,
-    };
-    assert_eq!(set("max_jobs").level(), 0);
-    let both = Action::Batch(vec![set("max_jobs"), set("outage_limit_ms")]);
-    assert_eq!(both.level(), 1);
-    let drop = |track_moves| Action::DropSource {
-        source: "app".parse().expect("a name"),
-        track_moves,
-    };
-    assert_eq!((drop(false).level(), drop(true).level()), (0, 1));
-    let mut spec = specs::full("app", &["eu"], 20);
-    let level = |spec| World::new().submission(JobSpec::Backup(spec)).level();
-    assert_eq!(level(spec.clone()), 0);
-    spec.job_options = specs::options();
-    assert_eq!(level(spec), 1);
-}
-
-#[test]
 fn a_snapshot_says_for_whom_a_job_waits() {
     let mut world = World::new();
     let id = world.planned_backup();

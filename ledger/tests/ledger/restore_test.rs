@@ -319,14 +319,6 @@ fn a_test_keeps_its_scratch_source_and_goes_with_its_schedule() {
     world.done(drop_other);
 }
 
-#[test]
-fn coordinators_of_an_earlier_release_never_get_a_test() {
-    let mut world = scheduled();
-    let action = submission(&mut world);
-    assert_eq!(action.level(), 1);
-    assert_eq!(change(FULL, RestoreTestChange::Drop).level(), 1);
-}
-
 /// Returns a world in which this many tests got no job.
 fn refuse_tests(level: u32, tests: usize) -> World {
     let mut world = scheduled();

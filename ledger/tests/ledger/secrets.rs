@@ -116,7 +116,7 @@ fn every_secret_is_sealed_again() {
 }
 
 #[test]
-fn a_replica_needs_level_four_and_its_password_is_sealed_again() {
+fn a_replicas_password_is_sealed_again() {
     let (mut world, _) = crate::moves::with_chain();
     let mut source = crate::moves::source(&world);
     source.members[0].replica = Some(ReplicaRecord {
@@ -128,7 +128,6 @@ fn a_replica_needs_level_four_and_its_password_is_sealed_again() {
         source,
         track_moves: true,
     };
-    assert_eq!(update.level(), 4);
     world.done(update);
     let resealing = reseal(&world.ledger);
     world.done(resealing);

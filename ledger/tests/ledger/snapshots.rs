@@ -3,7 +3,7 @@
 use holdfast_ledger::{Ledger, ReportBody};
 use holdfast_types::{ErrorCode, JobSpec};
 
-use crate::compat::{raised, snapshot};
+use crate::compat::{read_fixture, snapshot};
 use crate::specs;
 use crate::world::{World, checkpoint, relation, tile};
 
@@ -56,9 +56,8 @@ fn a_clone_does_not_see_what_comes_after() {
 
 #[test]
 fn every_cut_and_every_flipped_bit_is_noticed() {
-    let ledger = busy().ledger;
-    assert_damage_is_noticed(snapshot(&ledger));
-    assert_damage_is_noticed(snapshot(&raised(&ledger)));
+    assert_damage_is_noticed(snapshot(&busy().ledger));
+    assert_damage_is_noticed(read_fixture("ledger-v1/snapshot.bin", &[]));
 }
 
 fn assert_damage_is_noticed(bytes: Vec<u8>) {
@@ -92,8 +91,8 @@ fn a_damaged_section_is_named() {
 }
 
 #[test]
-fn spans_take_no_more_room_in_version_2() {
-    let growth = |spans: usize| {
+fn spans_are_stored_without_the_names_of_their_fields() {
+    let measure = |spans: usize| {
         let mut world = World::new();
         let job = world.started_backup();
         let plan = world.lease_all(job).swap_remove(0);
@@ -106,11 +105,10 @@ fn spans_take_no_more_room_in_version_2() {
             last: true,
         };
         world.accepted(&plan, body);
-        snapshot(&raised(&world.ledger)).len() - snapshot(&world.ledger).len()
+        snapshot(&world.ledger).len()
     };
-    let few = growth(10);
-    let many = growth(5_000);
-    assert!(many < few + 100, "{few} {many}");
+    let per_span = (measure(5_000) - measure(0)) / 5_000;
+    assert!(per_span < 40, "{per_span}");
 }
 
 #[test]

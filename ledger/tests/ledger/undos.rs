@@ -94,7 +94,6 @@ pub(crate) fn customer_commands() -> Vec<Command> {
         };
         options.undo.as_mut().expect("an undo").customer = options.customer.clone();
     }
-    assert_eq!(world.submission(spec.clone()).level(), 5);
     world.submit(spec);
     world.log.into_iter().map(|(_, command)| command).collect()
 }

@@ -95,7 +95,6 @@ fn a_user_without_a_password_waits_for_the_upgrade_and_has_no_secret() {
     let mut user = specs::user("ann", 1);
     user.sealed = SealedBytes::default();
     let action = Action::PutUser { user, alter: false };
-    assert_eq!((put("ann", 1, false).level(), action.level()), (0, 1));
     let mut world = World::new();
     world.done(action);
     assert!(world.ledger.secrets().is_empty());

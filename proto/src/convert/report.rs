@@ -284,7 +284,7 @@ impl TryFrom<v1::TaskReport> for LeaseReport {
                     MEMBER => Some(Party::Member),
                     STORE => u16::try_from(failed.store).ok().map(Party::Store),
                     WORKER => Some(Party::Worker),
-                    // An older worker names no party, and a newer one may name an unknown one.
+                    // A newer worker may name an unknown party.
                     _ => None,
                 };
                 let fault = failed.fault.map(wire_to_fault);

@@ -24,7 +24,7 @@ pub enum WorkerRequest {
 }
 
 impl WorkerRequest {
-    /// Encodes the request. Released workers know it as a check, and expect a member that they ignore.
+    /// Encodes the request. On the wire it is a check, with a member that the worker ignores.
     ///
     /// # Errors
     /// Never, unless the rules for names change.
@@ -95,7 +95,7 @@ pub struct ExportOrder {
     pub part: Option<ExportPart>,
     /// The number of the chunk within the part.
     pub chunk: u64,
-    /// The keys of the rows that are needed. An earlier release ignores them, and gives all rows.
+    /// The keys of the rows that are needed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<Bytes>,
 }
@@ -128,17 +128,17 @@ pub enum ChangeQuery {
         /// The names of the shortfalls in spite of which the script is written.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         accept: Vec<String>,
-        /// The page of conflicts to list. An earlier release ignores it, and lists the first few.
+        /// The page of conflicts to list.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         conflicts_after: Option<u64>,
     },
-    /// A question of which a worker of release 0.3.0 would ignore a part. It cannot decode this one.
+    /// A question that goes on into later chains.
     Extended {
         /// The question.
         query: Box<ChangeQuery>,
         /// For a plan, the chains after that of the order.
         later_chains: Vec<LaterChain>,
     },
-    /// A question about one customer, which a worker of release 0.5.0 would answer for all. It cannot decode this one.
+    /// How a leader of release 0.6.0 sends a question about one customer.
     OfCustomer(Box<ChangeQuery>),
 }

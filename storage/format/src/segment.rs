@@ -11,7 +11,7 @@ use crate::catalog_file::CatalogFile;
 use crate::wire::{Decoder, Encoder};
 
 const MAGIC: &[u8; 8] = b"HFSEGM\r\n";
-/// The version without [`SegmentPoints`], which release 0.2.0 also reads.
+/// The version of a segment without [`SegmentPoints`].
 const WITHOUT_POINTS: u16 = 1;
 const VERSION: u16 = 2;
 

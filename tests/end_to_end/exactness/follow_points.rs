@@ -229,7 +229,7 @@ async fn a_named_point_has_what_preceded_its_request() {
         &shop.database,
         "ALTER TABLE notes ADD n int; INSERT INTO notes VALUES ('d')",
     );
-    let output = run(&["point", "create", "after", &collection, "--local"]);
+    let output = run(&["point", "add", "after", &collection, "--local"]);
     assert_eq!(output.code, 0, "{}", output.stderr);
     server.psql(&shop.database, "DROP TABLE notes");
     let listed = run(&["point", "list", &collection, "--local"]).stdout;

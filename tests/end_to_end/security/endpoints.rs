@@ -179,7 +179,7 @@ async fn an_allowed_address_is_reached_also_by_redirect() {
 /// Credential providers read the environment, so the test runs itself again with another one.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_process_gets_its_own_credentials_from_a_refused_address() {
-    if let Ok(metadata) = std::env::var("AWS_METADATA_ENDPOINT")
+    if let Ok(metadata) = std::env::var("AWS_EC2_METADATA_SERVICE_ENDPOINT")
         && std::env::var_os("HOLDFAST_TEST_CHILD").is_some()
     {
         let store = MockService::start("127.0.0.2", DENIED, "").await;
@@ -209,7 +209,7 @@ async fn the_process_gets_its_own_credentials_from_a_refused_address() {
             ("HOLDFAST_TEST_CHILD", "1"),
             ("ALL_PROXY", &proxy.url),
             ("NO_PROXY", "127.0.0.0/8"),
-            ("AWS_METADATA_ENDPOINT", &metadata.url),
+            ("AWS_EC2_METADATA_SERVICE_ENDPOINT", &metadata.url),
             ("GCE_METADATA_HOST", host),
             ("GCE_METADATA_IP", host),
             ("IDENTITY_ENDPOINT", &metadata.url),

@@ -258,8 +258,8 @@ fn passwords_come_from_standard_input_too() {
     );
     assert_eq!(changed.code, 0, "{}", changed.stderr);
     assert_eq!(psql(&place, "ann", "another one", "", current), "ann");
-    assert_eq!(place.holdfast(&["user", "drop", "ann"]).code, 0);
-    assert_eq!(place.holdfast(&["user", "drop", "ann"]).code, 3);
+    assert_eq!(place.holdfast(&["user", "remove", "ann"]).code, 0);
+    assert_eq!(place.holdfast(&["user", "remove", "ann"]).code, 3);
     let listed = place.holdfast(&["user", "list"]);
     assert!(
         listed.stdout.contains("there are no users"),

@@ -63,7 +63,7 @@ pub(crate) struct SubmitReport {
 pub(crate) enum Ack {
     /// The report was accepted.
     Accepted {
-        /// For a follower, the end of its chain's newest layer. Older leaders do not say.
+        /// For a follower, the end of its chain's newest layer.
         newest_layer: Option<Timestamp>,
     },
     /// The report was refused, and the task has lost its lease.

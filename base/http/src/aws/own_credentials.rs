@@ -1,12 +1,12 @@
 //! Finds the process's own AWS credentials, in the order of the AWS CLI.
 
+use aws_config::Region;
 use aws_config::ecs::EcsCredentialsProvider;
 use aws_config::environment::EnvironmentVariableCredentialsProvider;
 use aws_config::imds::credentials::ImdsCredentialsProvider;
 use aws_config::profile::ProfileFileCredentialsProvider;
 use aws_config::provider_config::ProviderConfig;
 use aws_config::web_identity_token::WebIdentityTokenCredentialsProvider;
-use aws_config::{Region, imds};
 use aws_credential_types::Credentials;
 use aws_credential_types::provider::ProvideCredentials;
 use aws_credential_types::provider::error::CredentialsError;
@@ -14,12 +14,9 @@ use holdfast_types::{ErrorCode, Fault};
 use object_store::client::HttpClient;
 use std::error::Error;
 
-use super::profile::{AwsProfile, read_variable};
+use super::profile::AwsProfile;
 use super::transport::adapt_client;
 use crate::{describe_causes, list_causes};
-
-/// Another name of `AWS_EC2_METADATA_SERVICE_ENDPOINT`, which releases up to 0.5.0 read.
-const METADATA_ENDPOINT: &str = "AWS_METADATA_ENDPOINT";
 
 /// A place that may have credentials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,7 +66,7 @@ impl CredentialOrigin {
             }
             Self::Instance => {
                 let builder = ImdsCredentialsProvider::builder().configure(config);
-                Box::new(builder.imds_client(connect_metadata(config)?).build())
+                Box::new(builder.build())
             }
         })
     }
@@ -126,16 +123,6 @@ fn needs_user(error: &CredentialsError) -> bool {
         || list_causes(error)
             .filter_map(<dyn Error>::downcast_ref)
             .any(is_final)
-}
-
-fn connect_metadata(config: &ProviderConfig) -> Result<imds::Client, Fault> {
-    let mut builder = imds::Client::builder().configure(config);
-    if let Some(endpoint) = read_variable(METADATA_ENDPOINT) {
-        builder = builder.endpoint(endpoint).map_err(|error| {
-            Fault::precondition(format!("{METADATA_ENDPOINT} is not an address: {error}"))
-        })?;
-    }
-    Ok(builder.build())
 }
 
 /// Returns the credentials of the first place that has any. It reads the files again, so a process

@@ -55,13 +55,6 @@ impl fmt::Display for MovedDatabase {
 }
 
 impl MovedDatabase {
-    /// Finds the sentence in a note or an error.
-    #[deprecated = "match on `NoteKind` or `FaultKind`"]
-    #[must_use]
-    pub fn find_in(text: &str) -> Option<Self> {
-        find_move(text)
-    }
-
     /// Whether a layer lacks a database for this reason because of a move.
     #[must_use]
     pub fn is_reason(reason: &str) -> bool {

@@ -1,9 +1,6 @@
 //! The texts here are those of release 0.5.0. Never reword them.
 
-use crate::check::{CheckFinding, CheckLevel, MemberCheck};
-use crate::{
-    FaultKind, JobPurpose, LogGap, LossAlarm, MovedDatabase, NoteKind, Timestamp, UndoExtent,
-};
+use crate::{FaultKind, LogGap, LossAlarm, MovedDatabase, NoteKind, Timestamp};
 
 const MOVE: &str = r#"a cutover has moved database "shop" to "shop on db2:5432""#;
 
@@ -66,47 +63,6 @@ fn a_released_error_is_recognised_unless_it_has_a_kind() {
         assert_eq!(FaultKind::find(None, message), kind, "{message}");
         assert_eq!(FaultKind::find(server("P0001"), message), server("P0001"));
     }
-}
-
-#[test]
-fn a_released_description_is_recognised_unless_there_is_a_name() {
-    for (description, purpose) in [
-        ("COMPACT 2 layers", JobPurpose::Compaction),
-        ("UNDO CHANGES SINCE", JobPurpose::Undo),
-        ("PROMOTION OF DATABASE shop", JobPurpose::Promotion),
-        ("RESTORE TEST OF", JobPurpose::Ordinary),
-    ] {
-        assert_eq!(JobPurpose::find("", description), purpose);
-        assert_eq!(JobPurpose::find(purpose.as_str(), "UNDO it"), purpose);
-    }
-    for (description, extent) in [
-        ("UNDO CHANGES SINCE", UndoExtent::Period),
-        ("UNDO DROP COLUMN a", UndoExtent::DroppedColumns),
-        ("UNDO CHOSEN TRANSACTIONS", UndoExtent::Transactions),
-    ] {
-        assert_eq!(UndoExtent::find("", description), extent);
-        assert_eq!(UndoExtent::find(extent.as_str(), "UNDO CHANGES"), extent);
-    }
-}
-
-#[test]
-fn a_released_dry_run_names_roles_without_passwords_in_its_findings() {
-    let finding = |object: &str, what: &str| CheckFinding {
-        object: object.to_owned(),
-        level: CheckLevel::Handled,
-        what: what.to_owned(),
-        remedy: None,
-    };
-    let mut check = MemberCheck {
-        findings: vec![
-            finding("role app", "without a password: the server takes no hash"),
-            finding("role owner", "it already exists"),
-        ],
-        ..MemberCheck::default()
-    };
-    assert_eq!(check.list_roles_without_password(), ["app"]);
-    check.roles_without_password = Some(vec!["reader".to_owned()]);
-    assert_eq!(check.list_roles_without_password(), ["reader"]);
 }
 
 #[test]

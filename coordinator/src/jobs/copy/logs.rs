@@ -157,7 +157,6 @@ impl LogCopies<'_> {
             self.term,
             &spec.execution_locality,
             WorkerRequest::CopyLog(Box::new(order)),
-            "copy",
         );
         // After an error, the key is opened again, because the cluster key may have changed.
         self.specs.remove(full);

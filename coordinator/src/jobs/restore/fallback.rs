@@ -10,10 +10,8 @@ use holdfast_types::{
 
 use super::read_chain::RestoreChain;
 use super::request::RestoreRequest;
-use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
+use crate::core::{MANY_CALLS_TIMEOUT, bounded_by};
 
-/// The command level at which a job can have a fallback.
-const LEVEL: u32 = 2;
 /// The number of databases that are searched at once.
 const AT_ONCE: usize = 8;
 /// How far after a point's snapshot the search goes. A point is stored only after its tables are
@@ -22,18 +20,16 @@ const MAX_POINT_DELAY: Millis = Millis(15 * 60_000);
 
 /// Returns the fallback of a restore as of `at` from the log after `layer`, if that log has points.
 pub(super) async fn find_fallback(
-    core: &Core,
     parsed: &RestoreRequest,
     found: &RestoreChain,
     (layer, at): (&Manifest, Position),
     log_point: Option<&LogPoint>,
 ) -> Result<Option<Fallback>, Fault> {
-    let is_possible = layer.kind.is_logged() && core.replica.decodes(LEVEL);
     let is_of_tables = matches!(parsed.target, Target::Tables(_));
     let Some(log_point) = log_point else {
         return Ok(None);
     };
-    if !is_possible || at.time().is_none() && !is_of_tables {
+    if !layer.kind.is_logged() || at.time().is_none() && !is_of_tables {
         return Ok(None);
     }
     let search = PointSearch {

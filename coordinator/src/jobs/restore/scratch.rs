@@ -79,7 +79,7 @@ pub(crate) async fn submit_scratch_restore(
         Some(_) => found.log_after(&parsed, test.end).await?,
         None => None,
     };
-    let fallback = find_fallback(core, &parsed, &found, (newest, plan.at), log_point.as_ref());
+    let fallback = find_fallback(&parsed, &found, (newest, plan.at), log_point.as_ref());
     let fallback = Box::pin(fallback).await?;
     let mut spec = resolve_in(core, &parsed, &found.chain, plan, found.encryption)?;
     spec.job_options.log_point = log_point;

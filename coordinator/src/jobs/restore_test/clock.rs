@@ -25,9 +25,6 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(15);
 /// How long a test that cannot be submitted is retried before it counts as failed.
 const RETRY_PERIOD: Duration = Duration::from_secs(600);
 
-/// The command level that brought private servers.
-const PRIVATE_SERVER_LEVEL: u32 = 6;
-
 /// The first and the last failed attempt to submit each due test, on the monotonic clock.
 type TestAttempts = BTreeMap<ScheduleId, (Duration, Duration)>;
 
@@ -53,7 +50,7 @@ async fn run_due_tests(core: Arc<Core>, before: TestAttempts) -> TestAttempts {
     let mut attempts = TestAttempts::new();
     for due in all {
         // It waits for the end of an upgrade, and never falls back on the backed-up server.
-        if due.is_private && !core.replica.decodes(PRIVATE_SERVER_LEVEL) {
+        if due.is_private && !core.replica.is_upgraded() {
             continue;
         }
         let schedule = due.test.schedule;

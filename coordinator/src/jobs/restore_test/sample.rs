@@ -6,12 +6,6 @@ use holdfast_types::{BackupTemplate, TestSample};
 use crate::core::Core;
 use crate::submit::is_same_server;
 
-/// The command level that brought samples.
-const SAMPLE_LEVEL: u32 = 4;
-
-/// The beginnings of the versions whose workers cannot decode a sample.
-const RELEASES_WITHOUT_SAMPLES: [&str; 3] = ["0.2.", "0.3.", "0.4."];
-
 /// Returns the sample of the next test, or `None` if that has no limit.
 pub(super) fn choose_sample(
     core: &Core,
@@ -22,11 +16,6 @@ pub(super) fn choose_sample(
     let limit_mib = template.job_options.prove_limit_mib;
     if is_private {
         return Some(TestSample::for_private_server(limit_mib, test.next_turn()));
-    }
-    // Until an upgrade is complete, the default stays that of the older release.
-    let is_upgraded = core.replica.decodes(SAMPLE_LEVEL) && !core.replica.read(has_older_worker);
-    if !is_upgraded && limit_mib.is_none() {
-        return None;
     }
     let is_on_source = core
         .replica
@@ -46,14 +35,5 @@ fn is_on_source(ledger: &Ledger, test: &RestoreTestRecord, template: &BackupTemp
     list_members(into).any(|scratch| {
         list_members(&template.source)
             .any(|member| is_same_server(&member.address, &scratch.address))
-    })
-}
-
-fn has_older_worker(ledger: &Ledger) -> bool {
-    ledger.workers().any(|worker| {
-        worker.missing_since().is_none()
-            && RELEASES_WITHOUT_SAMPLES
-                .iter()
-                .any(|release| worker.version.starts_with(release))
     })
 }

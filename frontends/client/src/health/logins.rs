@@ -92,9 +92,6 @@ mod tests {
             (server("28P01"), "any words", refuses),
             (Some(FaultKind::Unreachable), "any words", is_away),
             (server("P0001"), "the moon cannot be reached", None),
-            // An older release sends no kind.
-            (None, "wrong password (28P01)", refuses),
-            (None, "db:5432 cannot be reached: refused", is_away),
         ] {
             let check = v1::FailedCheck {
                 member: "eu".to_owned(),

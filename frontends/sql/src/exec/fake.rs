@@ -1,6 +1,7 @@
 //! A fake cluster that records requests and returns scripted responses.
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use holdfast_client::{ControlApi, JobStream, v1};
 use holdfast_types::{ErrorCode, Fault, JobState};
 use parking_lot::Mutex;
@@ -120,8 +121,40 @@ fn unexpected<T>() -> Result<T, Fault> {
     Err(Fault::internal("no statement asks for this"))
 }
 
+/// Implements calls that no statement makes, in the form that `async_trait` gives a method.
+macro_rules! unused_calls {
+    ($($call:ident($request:ident) -> $response:ident;)*) => {$(
+        fn $call<'own: 'call, 'call>(&'own self, _: v1::$request) -> BoxFuture<'call, Result<v1::$response, Fault>> {
+            Box::pin(async { Err(Fault::unsupported(stringify!($call))) })
+        }
+    )*};
+}
+
 #[async_trait]
 impl ControlApi for FakeCluster {
+    unused_calls! {
+        create_point(CreatePointRequest) -> NamedPoints;
+        collect_commits(CollectCommitsRequest) -> CollectCommitsResponse;
+        list_points(ListPointsRequest) -> NamedPoints;
+        list_test_records(ListTestRecordsRequest) -> ListTestRecordsResponse;
+        list_changes(ListChangesRequest) -> ListChangesResponse;
+        show_row(ShowRowRequest) -> ShowRowResponse;
+        plan_undo(UndoRequest) -> UndoPlan;
+        submit_undo(UndoRequest) -> SubmitJobResponse;
+        create_standby(CreateStandbyRequest) -> SubmitJobResponse;
+        promote_standby(SubmitRestoreRequest) -> SubmitJobResponse;
+        prepare_cutover(SubmitRestoreRequest) -> SubmitJobResponse;
+        check_cutover(CheckCutoverRequest) -> CheckCutoverResponse;
+        complete_cutover(CompleteCutoverRequest) -> CompleteCutoverResponse;
+        pin_backup(PinBackupRequest) -> PinBackupResponse;
+        submit_copy(SubmitCopyRequest) -> SubmitJobResponse;
+        open_export(OpenExportRequest) -> OpenExportResponse;
+        read_export(ReadExportRequest) -> ExportChunk;
+        compare(CompareRequest) -> Comparison;
+        list_trends(ListTrendsRequest) -> ListTrendsResponse;
+        acknowledge_warning(Acknowledgement) -> Acknowledgement;
+    }
+
     async fn submit_backup(
         &self,
         request: v1::SubmitBackupRequest,

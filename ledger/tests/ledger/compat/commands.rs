@@ -184,7 +184,7 @@ pub(super) fn shortfall_commands() -> Vec<Command> {
     if let JobSpec::Restore(restore) = &mut spec {
         restore.job_options.shortfalls = vec!["a later backup is missing".to_owned()];
     }
-    assert_eq!(world.submission(spec.clone()).level(), 2);
+    assert!(!world.submission(spec.clone()).is_new());
     world.submit(spec);
     world.log.into_iter().map(|(_, command)| command).collect()
 }
@@ -198,7 +198,7 @@ pub(super) fn replacement_commands() -> Vec<Command> {
         restore.job_options.replace = true;
         restore.job_options.exclude.table_data = vec!["audit.*".to_owned()];
     }
-    assert_eq!(world.submission(spec.clone()).level(), 4);
+    assert!(!world.submission(spec.clone()).is_new());
     world.submit(spec);
     world.log.into_iter().map(|(_, command)| command).collect()
 }
@@ -212,7 +212,7 @@ pub(super) fn later_table_commands() -> Vec<Command> {
         let table = "shop.public.drafts".parse().expect("a name");
         restore.job_options.later_tables = vec![table];
     }
-    assert_eq!(world.submission(spec.clone()).level(), 4);
+    assert!(!world.submission(spec.clone()).is_new());
     world.submit(spec);
     world.log.into_iter().map(|(_, command)| command).collect()
 }
@@ -230,7 +230,7 @@ pub(super) fn old_server_commands() -> Vec<Command> {
         restore.job_options.promotion = Some(holdfast_types::standby::Promotion::Unnamed);
         restore.job_options.old_server = Some(Box::new(old));
     }
-    assert_eq!(world.submission(spec.clone()).level(), 6);
+    assert!(world.submission(spec.clone()).is_new());
     world.submit(spec);
     world.log.into_iter().map(|(_, command)| command).collect()
 }
@@ -243,7 +243,7 @@ pub(super) fn cutover_commands() -> Vec<Command> {
     if let JobSpec::Restore(restore) = &mut spec {
         restore.job_options.promotion = Some(holdfast_types::standby::Promotion::Cutover);
     }
-    assert_eq!(world.submission(spec.clone()).level(), 4);
+    assert!(!world.submission(spec.clone()).is_new());
     world.submit(spec);
     world.log.into_iter().map(|(_, command)| command).collect()
 }
@@ -302,7 +302,7 @@ pub(super) fn sample_commands() -> Vec<Command> {
             turn: 3,
         });
     }
-    assert_eq!(world.submission(spec.clone()).level(), 4);
+    assert!(!world.submission(spec.clone()).is_new());
     world.submit(spec);
     world.log.into_iter().map(|(_, command)| command).collect()
 }
@@ -320,7 +320,7 @@ pub(super) fn mask_commands() -> Vec<Command> {
         options.mask.as_mut().expect("a mask").secret =
             Some(holdfast_types::mask::MaskSecret([7; 32]));
     }
-    assert_eq!(world.submission(spec.clone()).level(), 5);
+    assert!(!world.submission(spec.clone()).is_new());
     world.submit(spec);
     world.log.into_iter().map(|(_, command)| command).collect()
 }

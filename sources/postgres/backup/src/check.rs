@@ -74,7 +74,7 @@ pub(crate) async fn check(
         sizes: report.databases.iter().map(size).collect(),
         advice: Vec::new(),
         costs: Vec::new(),
-        roles_without_password: None,
+        roles_without_password: Vec::new(),
         missing_objects: Vec::new(),
         data_as_of: None,
         shortfalls: Vec::new(),

@@ -29,9 +29,7 @@ mod work;
 use async_trait::async_trait;
 use bytes::Bytes;
 use holdfast_postgres_layer::catalog::{from_json, to_json};
-use holdfast_postgres_layer::point::{
-    PG_LARGEOBJECT, PointContents, PointDetails, WITHOUT_SEQUENCES,
-};
+use holdfast_postgres_layer::point::{PG_LARGEOBJECT, PointContents, PointDetails, VERSION};
 use holdfast_postgres_log::snapshot::import;
 use holdfast_postgres_log::standby::{SnapshotTaker, read_visible_end};
 use holdfast_postgres_log::visibility::SnapshotIds;
@@ -355,7 +353,7 @@ impl DatabasePoints {
 
         self.scanner.store(&mut contents, meter).await?;
         let details = PointDetails {
-            version: WITHOUT_SEQUENCES,
+            version: VERSION,
             snapshot,
             base_end: definitions.catalog.start,
             catalog,

@@ -39,21 +39,8 @@ pub use json::{from_json, to_json};
 pub use partitions::Partitions;
 pub use stamp::{NameLag, NameStamp, RelationStamp, RowHashes, SchemaContent, StampContent};
 
-/// The newest version, in which changed rows may lack their unchanged values.
+/// The version that is written. `docs/internals/FORMAT.md` says what each has added.
 pub const VERSION: u32 = 5;
-
-/// The version in which a hold may have no publication, and a layer only the large objects that changed.
-const WITHOUT_PUBLICATION: u32 = 4;
-
-/// The version in which rows may be carried across DDL.
-const WITH_CARRIED: u32 = 3;
-
-/// The version without [`Content::Carried`], which release 0.2.0 can also read.
-const WITHOUT_CARRIED: u32 = 2;
-
-/// The version without [`Content::Shared`], which older releases can also read. It is written
-/// whenever it suffices.
-const WITHOUT_SHARED: u32 = 1;
 
 /// One database in one layer.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -363,28 +350,12 @@ pub struct LargeObjectParts {
 }
 
 impl DatabaseCatalog {
-    /// Encodes the catalog in the oldest version that can represent it.
+    /// Encodes the catalog.
     ///
     /// # Errors
     /// [`ErrorCode::Internal`](holdfast_types::ErrorCode::Internal) if it cannot be serialised as JSON.
     pub fn encode(&mut self) -> Result<Bytes, Fault> {
-        let is_carried = |entry: &RelationEntry| matches!(entry.content, Content::Carried { .. });
-        self.version = if self.has_linked_rows {
-            VERSION
-        } else if self
-            .hold
-            .as_ref()
-            .is_some_and(|hold| hold.publication.is_none())
-            || self.large_objects.changed.is_some()
-        {
-            WITHOUT_PUBLICATION
-        } else if self.relations.iter().any(is_carried) {
-            WITH_CARRIED
-        } else if self.shared.is_empty() {
-            WITHOUT_SHARED
-        } else {
-            WITHOUT_CARRIED
-        };
+        self.version = VERSION;
         to_json(self)
     }
 

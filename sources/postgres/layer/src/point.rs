@@ -12,11 +12,8 @@ use std::ops::Range;
 use crate::catalog::{LargeObjectParts, RelationStamp, from_json};
 use crate::description::SequenceState;
 
-/// The newest version of a point.
-const VERSION: u32 = 2;
-
-/// The version without [`PointDetails::sequences`], which release 0.3.0 also reads.
-pub const WITHOUT_SEQUENCES: u32 = 1;
+/// The version that is written. Version 1 has no [`PointDetails::sequences`].
+pub const VERSION: u32 = 2;
 
 /// If more sequences have moved, the contents are stored again.
 const MAX_MOVED_SEQUENCES: usize = 256;
@@ -118,11 +115,7 @@ impl PointDetails {
         if !fits {
             self.sequences.clear();
         }
-        self.version = if self.sequences.is_empty() {
-            WITHOUT_SEQUENCES
-        } else {
-            VERSION
-        };
+        self.version = VERSION;
         fits
     }
 
@@ -189,7 +182,6 @@ mod tests {
         assert_eq!(details, later);
         present[0].increment += 1;
         assert!(!details.move_sequences(&contents.sequences, &present));
-        assert_eq!(details.version, WITHOUT_SEQUENCES);
     }
 
     #[test]

@@ -108,7 +108,7 @@ impl Checker<'_> {
                 .iter()
                 .map(|group| format!("--exclude-table={group}*.*")),
         );
-        let output = program::run(command.arg("--apply"))?;
+        let output = program::run(command.arg("--yes"))?;
         let plan = output.document();
         let conflicts = plan["conflicts"].as_array().into_iter().flatten();
         let conflicts = conflicts.map(|conflict| {

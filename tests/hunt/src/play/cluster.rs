@@ -186,7 +186,7 @@ impl<'a> Cluster<'a> {
 
     pub(crate) fn create_point(&mut self, name: &str) -> Result<Invocation> {
         self.start()?;
-        Invocation::start(&mut self.command(&["point", "create", name]), "")
+        Invocation::start(&mut self.command(&["point", "add", name]), "")
     }
 
     pub(crate) fn pause_dump(&self) -> Result<()> {

@@ -240,7 +240,9 @@ pub(crate) async fn check_restore(
         ))
         .await?;
     }
-    check.roles_without_password = Some(plan.globals.roles_without_password.clone());
+    check
+        .roles_without_password
+        .clone_from(&plan.globals.roles_without_password);
     check.missing_objects = plan.list_missing();
     let notes = Notes::default().refusing(&restore.job_options.accept);
     plan.record_shortfalls(&notes)?;
