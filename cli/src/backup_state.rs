@@ -3,7 +3,7 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::{Contents, PrivateServer, ScratchDatabase, ServerNeeds};
 use holdfast_source::Notes;
-use holdfast_types::{Fault, JobOption, Timestamp};
+use holdfast_types::{Fault, Timestamp};
 use parking_lot::Mutex;
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -156,9 +156,7 @@ async fn build_request(
         target: Some(wire_target(&TargetArgs { database, table })?),
         as_of: wire_text(arguments.as_of.as_ref()),
         encryption: chosen.keys,
-        options: v1::JobOptions::of(
-            options.filter_map(|(name, values)| Some((JobOption::named(name)?, values))),
-        ),
+        options: v1::JobOptions::of_texts(options),
         member: arguments.source.member.clone().unwrap_or_default(),
     })
 }

@@ -3,7 +3,7 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::{Contents, MaskRules, MaskedTables, MissingRules};
 use holdfast_source::{Notes, ShortfallKind};
-use holdfast_types::Fault;
+use holdfast_types::{Fault, RestoreOptions};
 use parking_lot::Mutex;
 use serde_json::json;
 
@@ -45,11 +45,11 @@ pub(crate) async fn check_export(
     mut request: v1::OpenExportRequest,
 ) -> Result<(), Fault> {
     let options = request.options.get_or_insert_default();
-    let given = options.clone().read()?;
+    let given = options.apply_to(RestoreOptions::default())?;
     let Some(mask) = given.mask else {
         return Ok(());
     };
-    let rules = MaskRules::parse(&mask.rules)?;
+    let rules = MaskRules::parse(&mask)?;
     // The contents of single tables do not say whose partitions they are.
     if request
         .target

@@ -193,7 +193,7 @@ pub(crate) fn find_promising_schedule(core: &Core, collection: &str) -> Option<S
     core.replica.read(|ledger| {
         let promising = ledger.schedules().find(|schedule| {
             let template = &schedule.template;
-            template.collection == collection && template.job_options.recovery_point.is_some()
+            template.collection == collection && template.options.recovery_point.is_some()
         });
         promising.map(|schedule| schedule.label.clone())
     })

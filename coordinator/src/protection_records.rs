@@ -122,7 +122,7 @@ fn read_promise(ledger: &Ledger, full: &ScheduleRecord) -> RecordedPromise {
     RecordedPromise {
         schedule: full.id,
         source_tag: Census::tag(full.template.source.as_str()),
-        recovery_point: full.template.job_options.recovery_point,
+        recovery_point: full.template.options.recovery_point,
         cadence: incremental.unwrap_or(full).cron.clone(),
         retention: describe_retention(&keep.keep, keep.keep_fulls, keep.keep_calendar),
     }

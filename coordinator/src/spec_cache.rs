@@ -4,7 +4,7 @@ use bytes::Bytes;
 use holdfast_ledger::{Job, Ledger};
 use holdfast_node::ClusterKey;
 use holdfast_proto::to_json;
-use holdfast_types::{Fault, JobId, JobSpec, MemberRecord, SealedBytes, Timestamp};
+use holdfast_types::{Fault, JobId, JobSpec, MemberRecord, RestoreJob, SealedBytes, Timestamp};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
@@ -61,7 +61,7 @@ impl SpecCache {
         }
         let mut spec = for_worker(ledger, key, job.spec())?;
         if let JobSpec::Restore(restore) = &mut spec
-            && let Some(standby) = &mut restore.job_options.standby
+            && let RestoreJob::Standby { standby, .. } = &mut restore.job
         {
             standby.keys = None;
         }

@@ -8,10 +8,7 @@ pub(crate) mod target;
 
 use holdfast_ledger::{Action, Ledger, Outcome, Setting};
 use holdfast_proto::v1;
-use holdfast_types::{
-    Fault, HoldId, JobId, JobKind, JobOptions, JobSpec, Locality, RequestKey, RestorePurpose,
-    RestoreSpec, SourceName, Timestamp,
-};
+use holdfast_types::{     BackupOptions, Fault, HoldId, JobId, JobSpec, Locality, RequestKey, RestoreJob,     RestoreSpec, SourceName, Timestamp, };
 
 use crate::core::Core;
 use crate::protection_records::record_read;
@@ -27,11 +24,11 @@ const ID_ATTEMPTS: usize = 3;
 
 /// Names a job that gives rows to a person. Restore tests have records of their own, and a standby counts when it is promoted.
 fn name_read(spec: &RestoreSpec) -> Option<&'static str> {
-    match spec.job_options.purpose() {
-        RestorePurpose::Restore => Some("restore"),
-        RestorePurpose::Undo(_) => Some("undo"),
-        RestorePurpose::Promotion(_) => Some("promotion"),
-        RestorePurpose::Test(_) | RestorePurpose::Standby(_) => None,
+    match spec.job {
+        RestoreJob::Restore(_) | RestoreJob::Refresh { .. } => Some("restore"),
+        RestoreJob::Undo { .. } => Some("undo"),
+        RestoreJob::Promotion { .. } => Some("promotion"),
+        RestoreJob::Test { .. } | RestoreJob::Standby { .. } => None,
     }
 }
 
@@ -62,19 +59,14 @@ pub(crate) fn execution_locality(text: &str) -> Result<Locality, Fault> {
         .map_err(|error| Fault::invalid(error.to_string()))
 }
 
-/// Parses the job options that all kinds of sources have in common.
-pub(crate) fn job_options(wire: Option<v1::JobOptions>) -> Result<JobOptions, Fault> {
-    wire.unwrap_or_default().read()
-}
-
 /// Refuses options that a source does not support.
 pub(crate) fn check_options_of(
     ledger: &Ledger,
     source: &SourceName,
-    options: &JobOptions,
+    options: &BackupOptions,
 ) -> Result<(), Fault> {
     let (_, source) = identify(ledger, source)?;
-    options.check(JobKind::Backup, source.kind)
+    options.check(source.kind)
 }
 
 /// Returns the job that this request key has already created.

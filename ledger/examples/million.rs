@@ -319,7 +319,9 @@ fn set_up() -> Cluster {
         part_size: 16 << 20,
         hold: holdfast_types::HoldUse::Job,
         encryption: None,
-        job_options: Default::default(),
+        options: Default::default(),
+        uses_log: false,
+        next_full: None,
     };
     cluster.apply(Action::SubmitJob {
         job: JobId(1),

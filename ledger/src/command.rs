@@ -2,8 +2,8 @@
 //! includes every external input, such as the time or a new id.
 
 use holdfast_types::{
-    ByteCount, ClusterId, ConnectionName, ConnectionRecord, ControlVerb, Digest, Epoch, Fault,
-    Findings, HoldId, Incarnation, JobId, JobOptions, JobSpec, KeepChange, LayerPath, Locality,
+    BackupOptions, ByteCount, ClusterId, ConnectionName, ConnectionRecord, ControlVerb, Digest,
+    Epoch, Fault, Findings, HoldId, Incarnation, JobId, JobSpec, KeepChange, LayerPath, Locality,
     LogReport, LoginStrength, LostCommits, MemberName, Millis, NewSchedule, NoteKind, ObjectRef,
     Party, PlannedSpan, Relation, RequestKey, RowCount, RunResult, ScheduleChange, ScheduleId,
     ScheduleVerb, SealedBytes, SettledDatabase, SourceName, SourceRecord, TaskId, Timestamp,
@@ -405,10 +405,10 @@ impl Action {
     pub fn is_new(&self) -> bool {
         match self {
             Self::Batch(actions) => actions.iter().any(Self::is_new),
-            Self::SubmitJob { spec, .. } => spec.job_options().is_some_and(JobOptions::is_new),
-            Self::CreateSchedule { schedule, .. } => schedule.template.job_options.is_new(),
+            Self::SubmitJob { spec, .. } => spec.is_new(),
+            Self::CreateSchedule { schedule, .. } => schedule.template.options.is_new(),
             Self::AlterSchedule { change, .. } => {
-                change.job_options.as_ref().is_some_and(JobOptions::is_new)
+                change.options.as_ref().is_some_and(BackupOptions::is_new)
             }
             Self::RememberLogin { .. } => true,
             _ => false,

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_types::{
-    BackupSpec, BackupTemplate, DatabaseName, Epoch, FaultKind, Hlc, HoldId, HoldUse, JobId,
-    JobOptions, JobSpec, LargeChange, LayerPath, LogGap, LogReport, Millis, OpenTransaction,
+    BackupOptions, BackupSpec, BackupTemplate, DatabaseName, Epoch, FaultKind, Hlc, HoldId,
+    HoldUse, JobId, JobSpec, LargeChange, LayerPath, LogGap, LogReport, Millis, OpenTransaction,
     ParentLayer, TaskId, Timestamp, added, incremental_subdir,
 };
 use serde::{Deserialize, Serialize};
@@ -221,11 +221,11 @@ pub fn layer_for_follower(
             end: parent.end,
         }),
         end: Hlc::at(end),
-        job_options: JobOptions {
+        options: BackupOptions {
             recovery_point: None,
             point_budget: None,
             description,
-            ..follower.job_options.clone()
+            ..follower.options.clone()
         },
         ..follower.clone()
     }

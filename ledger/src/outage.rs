@@ -192,7 +192,7 @@ impl Ledger {
         if job.follow().is_some() {
             return FOLLOW_LIMIT;
         }
-        let own = (job.spec.job_options()).and_then(|options| options.give_up_after);
+        let own = job.spec.give_up_after();
         own.unwrap_or(Millis(self.settings.get(Setting::OutageLimit)))
     }
 }

@@ -2,7 +2,7 @@
 
 use holdfast_types::{
     ByteCount, Cadence, ErrorCode, Fault, JobId, JobSpec, JobState, Millis, NoteKind, Position,
-    RowCount, ScheduleId, SourceName, Timestamp, added,
+    RestoreJob, RowCount, ScheduleId, SourceName, Timestamp, added,
 };
 use serde::{Deserialize, Serialize};
 
@@ -189,7 +189,10 @@ impl Job {
 
 /// Returns the sample that the members have reported, unless they all loaded everything.
 fn find_sample(job: &Job) -> Option<TestedSample> {
-    let turn = job.spec.job_options()?.sample?.turn;
+    let RestoreJob::Test { test, .. } = job.spec.restore_job()? else {
+        return None;
+    };
+    let turn = test.sample?.turn;
     let descriptions: Vec<String> = job
         .notes
         .iter()

@@ -95,7 +95,7 @@ impl ScheduleRecord {
     /// Returns whether its fulls start no chain. Only incrementals and a recovery point need one.
     #[must_use]
     pub fn keeps_no_hold(&self) -> bool {
-        self.template.job_options.recovery_point.is_none()
+        self.template.options.recovery_point.is_none()
             && self.layer != ScheduledLayer::Incremental
             && self.partner.is_none()
     }

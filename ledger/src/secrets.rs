@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use holdfast_types::{JobSpec, MemberRecord, SealPurpose, SealedBytes};
+use holdfast_types::{JobSpec, MemberRecord, RestoreJob, SealPurpose, SealedBytes};
 
 use crate::job::Job;
 use crate::ledger::Ledger;
@@ -95,12 +95,12 @@ impl Ledger {
                 );
             }
             if let JobSpec::Restore(restore) = spec
-                && let Some(standby) = &mut restore.job_options.standby
+                && let RestoreJob::Standby { standby, .. } = &mut restore.job
             {
                 visit(SealPurpose::ScheduleKeys, standby.keys.as_mut());
             }
             if let JobSpec::Restore(restore) = spec
-                && let Some(old) = &mut restore.job_options.old_server
+                && let Some(old) = &mut restore.resolved.old_server
             {
                 visit_passwords(&mut old.member, &mut visit);
             }

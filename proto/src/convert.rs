@@ -181,9 +181,11 @@ mod tests {
                 part_size: 1 << 20,
                 hold: holdfast_types::HoldUse::Chain(HoldId(4)),
                 encryption: None,
-                job_options: holdfast_types::JobOptions {
+                uses_log: false,
+                next_full: None,
+                options: holdfast_types::BackupOptions {
                     strict: true,
-                    ..holdfast_types::JobOptions::default()
+                    ..holdfast_types::BackupOptions::default()
                 },
             }),
             hold: Some(HoldId(9)),

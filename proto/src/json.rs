@@ -1,5 +1,6 @@
 //! How fields appear in JSON. `build/json.rs` assigns these functions to fields.
 
+use holdfast_types::{BackupOptions, Options};
 use serde::{Serialize, Serializer};
 use std::collections::BTreeMap;
 
@@ -56,6 +57,6 @@ pub(crate) fn or_default<S: Serializer>(target: &Option<v1::Target>, out: S) -> 
 
 /// A list of options as SQL writes them.
 pub(crate) fn as_sql<S: Serializer>(options: &Option<v1::JobOptions>, out: S) -> Written<S> {
-    let options = options.as_ref().and_then(|options| options.read().ok());
+    let options = v1::JobOptions::read::<BackupOptions>(options.as_ref());
     options.unwrap_or_default().given().serialize(out)
 }

@@ -72,7 +72,7 @@ fn list_promised_sources(ledger: &Ledger) -> BTreeSet<String> {
     }
     for schedule in ledger.schedules() {
         let template = &schedule.template;
-        if schedule.is_active() && template.job_options.recovery_point.is_some() {
+        if schedule.is_active() && template.options.recovery_point.is_some() {
             sources.insert(template.source.to_string());
         }
     }

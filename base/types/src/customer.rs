@@ -2,25 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::added::is_default;
 use crate::error::Fault;
+pub use crate::options::Customer;
 
 /// The length limit of all rows and links of one request, in bytes.
 const MAX_BYTES: usize = 256 << 10;
 
 const ROWS_HINT: &str = "write it as organizations=42, organizations=42,57, organizations.slug=acme, or countries for a whole table";
 const LINK_HINT: &str = "write it as audits.subject=users to add a link, comments.author_id= to stop one, or jobs= for a table that is no customer's";
-
-/// The rows and links of `--for` and `--link`, as they were typed. Without rows, it names no customer.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Customer {
-    /// Each is `TABLE=KEY,…`, or only `TABLE` for a table that is copied whole.
-    pub rows: Vec<String>,
-    /// Each adds a link between tables, or stops one.
-    #[serde(skip_serializing_if = "is_default")]
-    pub links: Vec<String>,
-}
 
 /// A table, perhaps with columns. Only a database's tables show whether the last part of the path is a column.
 #[derive(Debug, Clone, PartialEq, Eq)]

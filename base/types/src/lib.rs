@@ -24,6 +24,7 @@ mod database_summary;
 mod digest;
 mod end_point;
 mod error;
+mod exclusions;
 mod export;
 pub mod fail_point;
 mod fault_kind;
@@ -33,7 +34,6 @@ mod hint;
 mod ids;
 mod interval;
 mod job;
-mod job_options;
 mod keep;
 mod layer_path;
 mod locality;
@@ -48,15 +48,16 @@ mod moved_database;
 mod name_ending;
 mod name_pattern;
 mod note_kind;
+mod note_labels;
 mod notification;
 mod opaque;
-mod option_table;
+mod options;
 mod party;
 mod position;
 mod printable;
 mod purpose;
 mod released_text;
-mod restore_options;
+mod restore_spec;
 mod role;
 mod row_sum;
 mod schedule;
@@ -72,6 +73,7 @@ mod source_kind;
 mod span;
 mod spec;
 pub mod standby;
+mod stored_job;
 mod target_index;
 mod test_sample;
 mod time;
@@ -95,6 +97,7 @@ pub use database_summary::DatabaseSummary;
 pub use digest::{Digest, Hasher};
 pub use end_point::EndPointHash;
 pub use error::{ErrorCode, Fault};
+pub use exclusions::ExclusionPatterns;
 pub use export::{ArchiveFormat, ExportPart};
 pub use fault_kind::FaultKind;
 pub use findings::Findings;
@@ -106,7 +109,6 @@ pub use ids::{
 };
 pub use interval::parse_interval;
 pub use job::{ControlVerb, EventOutcome, IllegalTransition, JobEvent, JobKind, JobState, Phase};
-pub use job_options::{ExclusionPatterns, Exclusions, Globals, JobOptions, RestorePurpose};
 pub use keep::{Age, Calendar, CalendarChange, Keep, KeepChange};
 pub use layer_path::{LayerPath, full_subdir, incremental_subdir};
 pub use locality::{Locality, LocalityError, Tier};
@@ -123,16 +125,17 @@ pub use moved_database::MovedDatabase;
 pub use name_ending::with_ending;
 pub use name_pattern::NamePattern;
 pub use note_kind::NoteKind;
+pub use note_labels::{ACCESS, MAX_NOTE_BYTES, NEXT_STEP, OPEN_EARLY, write_time_note};
 pub use notification::{ChannelKind, Notification};
 pub use opaque::Opaque;
-pub use option_table::{JobOption, ValueKind};
+pub use options::{
+    BackupOptions, Exclusions, JobOption, Options, Refresh, RestoreOptions, Rights, ValueKind,
+};
 pub use party::Party;
 pub use position::{AsOf, Hlc, Position, PositionKind, Window};
 pub use printable::printable;
 pub use purpose::{JobPurpose, UndoExtent};
-pub use restore_options::{
-    ACCESS, MAX_NOTE_BYTES, NEXT_STEP, OPEN_EARLY, RestoreOptions, write_time_note,
-};
+pub use restore_spec::{Resolved, RestoreJob, RestoreMember, RestoreSpec, RestoreTest};
 pub use role::{Role, RoleGrant};
 pub use row_sum::RowSum;
 pub use schedule::{
@@ -153,8 +156,7 @@ pub use source::{
 pub use source_kind::{AddressSyntax, SourceContract, SourceDescriptor, SourceKind};
 pub use span::{KeyRange, ObjectKind, ObjectRef, PlannedSpan};
 pub use spec::{
-    BackupMember, BackupMode, BackupSpec, ExpireSpec, HoldUse, JobSpec, ParentLayer, RestoreMember,
-    RestoreSpec, VerifySpec,
+    BackupMember, BackupMode, BackupSpec, ExpireSpec, HoldUse, JobSpec, ParentLayer, VerifySpec,
 };
 pub use target_index::TargetIndex;
 pub use test_sample::TestSample;

@@ -1,7 +1,7 @@
 //! Name suffixes. A restored table gets one if its own name is taken.
 
+use crate::restore_spec::RestoreSpec;
 use crate::source::TableName;
-use crate::spec::RestoreSpec;
 
 /// The maximum length of a PostgreSQL name, in bytes.
 const MAX_IDENTIFIER_BYTES: usize = 63;
@@ -40,7 +40,7 @@ impl RestoreSpec {
                 table: table.table.clone(),
             }
         });
-        let ending = self.job_options.name_ending.as_deref();
+        let ending = self.resolved.name_ending.as_deref();
         new.with_ending(ending.unwrap_or_default())
     }
 }

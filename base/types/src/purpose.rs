@@ -1,7 +1,7 @@
 //! What a job or an undo is for, as front ends learn it.
 
 use crate::undo::{Undo, UndoPart};
-use crate::{JobSpec, RestorePurpose};
+use crate::{JobSpec, RestoreJob};
 
 /// Tells apart the jobs that share a [`JobKind`](crate::JobKind).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,12 +30,10 @@ impl JobPurpose {
     pub fn of(spec: &JobSpec) -> Self {
         match spec {
             JobSpec::Backup(spec) if spec.is_compaction() => Self::Compaction,
-            JobSpec::Restore(spec) => match spec.job_options.purpose() {
-                RestorePurpose::Undo(_) => Self::Undo,
-                RestorePurpose::Promotion(_) => Self::Promotion,
-                RestorePurpose::Restore | RestorePurpose::Test(_) | RestorePurpose::Standby(_) => {
-                    Self::Ordinary
-                }
+            JobSpec::Restore(spec) => match spec.job {
+                RestoreJob::Undo { .. } => Self::Undo,
+                RestoreJob::Promotion { .. } => Self::Promotion,
+                _ => Self::Ordinary,
             },
             _ => Self::Ordinary,
         }

@@ -9,8 +9,8 @@ use crate::access::CollectionAccess;
 use crate::added;
 use crate::error::Fault;
 use crate::ids::{JobId, ScheduleId, SourceName};
-use crate::job_options::JobOptions;
 use crate::locality::Locality;
+use crate::options::BackupOptions;
 use crate::schedule_keys::ScheduleKeys;
 use crate::source::Target;
 use crate::time::Timestamp;
@@ -33,8 +33,9 @@ pub struct BackupTemplate {
     /// The keys for new chains. `None` leaves them unencrypted.
     pub keys: Option<ScheduleKeys>,
     /// Further options of the backups.
+    #[serde(rename = "job_options")]
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
-    pub job_options: JobOptions,
+    pub options: BackupOptions,
     /// The second collection of the backups.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub copy: Option<Box<ScheduleCopy>>,
@@ -205,8 +206,9 @@ pub struct ScheduleChange {
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub execution_locality: Option<Locality>,
     /// The options of the backups. They replace all earlier ones.
+    #[serde(rename = "job_options")]
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
-    pub job_options: Option<JobOptions>,
+    pub options: Option<BackupOptions>,
     /// The second collection of the backups.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub copy: Option<CopyChange>,

@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
+use crate::fault_kind::{MAX_SHORTFALL_NAME_BYTES, MAX_SHORTFALL_NAMES};
 use crate::{Fault, FaultKind, count_of, printable};
 
 /// The most shortfalls that a refusal describes. Its hint has the names of all.
@@ -131,6 +132,18 @@ fn quote_word(word: &str) -> String {
         return word.to_owned();
     }
     format!("'{}'", word.replace('\'', r"'\''"))
+}
+
+/// Checks the names of the shortfalls that a user accepts.
+pub(crate) fn check_names(names: &[String]) -> Result<(), Fault> {
+    let is_too_long = |name: &String| name.len() > MAX_SHORTFALL_NAME_BYTES;
+    if names.len() > MAX_SHORTFALL_NAMES || names.iter().any(is_too_long) {
+        let message = format!(
+            "the limit is {MAX_SHORTFALL_NAMES} names of {MAX_SHORTFALL_NAME_BYTES} bytes each"
+        );
+        return Err(Fault::invalid(message).hint("give only the names that the refusal has"));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -3,23 +3,25 @@
 
 mod description;
 
-use crate::added;
-use crate::copy::{CopySpec, CopyTarget};
-use serde::{Deserialize, Serialize, Serializer, ser};
-use std::collections::BTreeMap;
+use serde::{Deserialize, Serialize};
 
 use crate::access::CollectionAccess;
+use crate::added;
 use crate::chain_key::ChainKey;
+use crate::comparison::NextFull;
+use crate::copy::{CopySpec, CopyTarget};
 use crate::digest::Digest;
 use crate::ids::{HoldId, SourceName};
 use crate::job::JobKind;
-use crate::job_options::JobOptions;
 use crate::layer_path::LayerPath;
 use crate::locality::Locality;
-use crate::position::{Hlc, Position};
-use crate::restore_options::RestoreOptions;
-use crate::source::{DatabaseName, MemberRecord, TableName, Target};
+use crate::options::BackupOptions;
+use crate::position::Hlc;
+use crate::restore_spec::{RestoreJob, RestoreSpec};
+use crate::source::{MemberRecord, Target};
 use crate::source_kind::SourceKind;
+use crate::stored_job::StoredSpec;
+use crate::units::Millis;
 
 /// Which layer a backup writes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,9 +101,16 @@ pub struct BackupSpec {
     pub hold: HoldUse,
     /// The chain's key, if it is encrypted.
     pub encryption: Option<ChainKey>,
-    /// Further options. They are serialised with [`JobSpec`], not with this struct.
+    /// What the user has asked for. This and the next fields are serialised with [`JobSpec`].
     #[serde(skip)]
-    pub job_options: JobOptions,
+    pub options: BackupOptions,
+    /// For an incremental, whether its chain has a collected log. The hold may then have released
+    /// changes that only the collection has. The ledger sets this.
+    #[serde(skip)]
+    pub uses_log: bool,
+    /// For a chain's last incremental, the full with which it compares the chain. The leader sets this.
+    #[serde(skip)]
+    pub next_full: Option<Box<NextFull>>,
 }
 
 impl BackupSpec {
@@ -119,58 +128,6 @@ impl BackupSpec {
     pub fn is_compaction(&self) -> bool {
         matches!(self.hold, HoldUse::Merge(_))
     }
-}
-
-/// A member that a restore writes to.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RestoreMember {
-    /// The member that is written.
-    pub member: MemberRecord,
-    /// The member of the backup whose rows it receives.
-    pub from: crate::ids::MemberName,
-}
-
-/// A restore job.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RestoreSpec {
-    /// The source that is written.
-    pub source: SourceName,
-    /// Its kind.
-    pub kind: SourceKind,
-    /// Its members, with the members of the backup that they receive.
-    pub members: Vec<RestoreMember>,
-    /// The objects to restore.
-    pub target: Target,
-    /// The address of the collection's default store, which identifies the collection.
-    pub collection: String,
-    /// The access data of its stores.
-    #[serde(default)]
-    pub access: CollectionAccess,
-    /// The layers to merge, oldest first, with the digest of each manifest.
-    pub layers: Vec<(LayerPath, Digest)>,
-    /// The position to restore: an instant, or for a single member everything committed before a
-    /// log position.
-    pub as_of: Position,
-    /// Databases that get another name: old → new.
-    pub renamed: BTreeMap<DatabaseName, DatabaseName>,
-    /// Individual tables that get another name, schema or database: old → new. This takes
-    /// precedence over [`Self::renamed`].
-    #[serde(with = "pairs")]
-    pub tables: BTreeMap<TableName, TableName>,
-    /// Its other options.
-    pub options: RestoreOptions,
-    /// Whether the databases must exist already (tables restored into them) or must not (whole
-    /// databases).
-    pub into_existing: bool,
-    /// Only workers whose locality contains this run the job.
-    pub execution_locality: Locality,
-    /// Logical bytes after which a worker checkpoints.
-    pub part_size: u64,
-    /// The chain's key, if it is encrypted.
-    pub encryption: Option<ChainKey>,
-    /// Further options. They are serialised with [`JobSpec`], not with this struct.
-    #[serde(skip)]
-    pub job_options: JobOptions,
 }
 
 /// A verify job, which compares every object of the layers with the manifests.
@@ -215,12 +172,12 @@ impl ExpireSpec {
 }
 
 /// The specification of a job.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(from = "StoredSpec")]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "StoredSpec", into = "StoredSpec")]
 pub enum JobSpec {
     /// A backup.
     Backup(BackupSpec),
-    /// A restore.
+    /// A restore, or another job that reads a state.
     Restore(RestoreSpec),
     /// A verification.
     Verify(VerifySpec),
@@ -234,81 +191,6 @@ pub enum JobSpec {
     Follow(BackupSpec),
     /// A copy into another collection.
     Copy(CopySpec),
-}
-
-/// The serialised form of a [`JobSpec`]. Non-default [`JobOptions`] use separate variants, so that
-/// an older release rejects such a job instead of ignoring its options. Add variants only at the
-/// end.
-#[derive(Deserialize)]
-enum StoredSpec {
-    Backup(BackupSpec),
-    Restore(RestoreSpec),
-    Verify(VerifySpec),
-    Expire(ExpireSpec),
-    CheckFiles(VerifySpec),
-    BackupWith((BackupSpec, JobOptions)),
-    RestoreWith((RestoreSpec, JobOptions)),
-    Follow((BackupSpec, JobOptions)),
-    Copy(CopySpec),
-}
-
-impl From<StoredSpec> for JobSpec {
-    fn from(stored: StoredSpec) -> Self {
-        match stored {
-            StoredSpec::Backup(spec) => Self::Backup(spec),
-            StoredSpec::Restore(spec) => Self::Restore(spec),
-            StoredSpec::Verify(spec) => Self::Verify(spec),
-            StoredSpec::Expire(spec) => Self::Expire(spec),
-            StoredSpec::Copy(spec) => Self::Copy(spec),
-            StoredSpec::CheckFiles(spec) => Self::CheckFiles(spec),
-            StoredSpec::BackupWith((spec, job_options)) => Self::Backup(BackupSpec {
-                job_options,
-                ..spec
-            }),
-            StoredSpec::RestoreWith((spec, job_options)) => Self::Restore(RestoreSpec {
-                job_options,
-                ..spec
-            }),
-            StoredSpec::Follow((spec, job_options)) => Self::Follow(BackupSpec {
-                job_options,
-                ..spec
-            }),
-        }
-    }
-}
-
-impl Serialize for JobSpec {
-    /// Serialises in the layout of [`StoredSpec`].
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let name = "JobSpec";
-        match self {
-            Self::Backup(spec) if spec.job_options.is_default() => {
-                serializer.serialize_newtype_variant(name, 0, "Backup", spec)
-            }
-            Self::Restore(spec) if spec.job_options.is_default() => {
-                serializer.serialize_newtype_variant(name, 1, "Restore", spec)
-            }
-            Self::Verify(spec) => serializer.serialize_newtype_variant(name, 2, "Verify", spec),
-            Self::Expire(spec) => serializer.serialize_newtype_variant(name, 3, "Expire", spec),
-            Self::CheckFiles(spec) => {
-                serializer.serialize_newtype_variant(name, 4, "CheckFiles", spec)
-            }
-            _ if !serializer.is_human_readable() => Err(ser::Error::custom("options need tags")),
-            Self::Copy(spec) => serializer.serialize_newtype_variant(name, 8, "Copy", spec),
-            Self::Backup(spec) => {
-                let with = (spec, &spec.job_options);
-                serializer.serialize_newtype_variant(name, 5, "BackupWith", &with)
-            }
-            Self::Restore(spec) => {
-                let with = (spec, &spec.job_options);
-                serializer.serialize_newtype_variant(name, 6, "RestoreWith", &with)
-            }
-            Self::Follow(spec) => {
-                let with = (spec, &spec.job_options);
-                serializer.serialize_newtype_variant(name, 7, "Follow", &with)
-            }
-        }
-    }
 }
 
 impl JobSpec {
@@ -353,6 +235,49 @@ impl JobSpec {
     pub fn as_backup(&self) -> Option<&BackupSpec> {
         match self {
             Self::Backup(spec) => Some(spec),
+            _ => None,
+        }
+    }
+
+    /// Returns what a job that reads a state does with it.
+    #[must_use]
+    pub fn restore_job(&self) -> Option<&RestoreJob> {
+        match self {
+            Self::Restore(spec) => Some(&spec.job),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the job is a restore test.
+    #[must_use]
+    pub fn is_restore_test(&self) -> bool {
+        matches!(self.restore_job(), Some(RestoreJob::Test { .. }))
+    }
+
+    /// Returns whether the job's result is that of a restore test. Unlike a test, a refresh keeps its database.
+    #[must_use]
+    pub fn counts_as_restore_test(&self) -> bool {
+        matches!(
+            self.restore_job(),
+            Some(RestoreJob::Test { .. } | RestoreJob::Refresh { .. })
+        )
+    }
+
+    /// Returns the recovery point of a backup's or a follower's chain.
+    #[must_use]
+    pub fn recovery_point(&self) -> Option<Millis> {
+        match self {
+            Self::Backup(spec) | Self::Follow(spec) => spec.options.recovery_point,
+            _ => None,
+        }
+    }
+
+    /// Returns how long the job waits out an outage, unless the cluster's setting decides.
+    #[must_use]
+    pub fn give_up_after(&self) -> Option<Millis> {
+        match self {
+            Self::Backup(spec) | Self::Follow(spec) => spec.options.give_up_after,
+            Self::Restore(spec) => spec.options().give_up_after,
             _ => None,
         }
     }
@@ -493,30 +418,33 @@ impl JobSpec {
 
     /// Returns the keys of all chains that the job opens.
     pub fn chain_keys(&self) -> impl Iterator<Item = &ChainKey> {
-        let next = self
-            .job_options()
-            .and_then(|options| options.next_full.as_ref());
-        let next = next.and_then(|full| full.key.as_ref());
-        let later = self
-            .job_options()
+        let others: Vec<_> = match self {
+            Self::Backup(spec) => spec.next_full.iter().map(|full| &full.key).collect(),
+            Self::Restore(spec) => spec
+                .resolved
+                .later_chains
+                .iter()
+                .map(|chain| &chain.key)
+                .collect(),
+            _ => Vec::new(),
+        };
+        self.encryption()
             .into_iter()
-            .flat_map(|options| &options.later_chains);
-        let later = later.filter_map(|chain| chain.key.as_ref());
-        self.encryption().into_iter().chain(next).chain(later)
+            .chain(others.into_iter().flatten())
     }
 
     /// Like [`Self::chain_keys`], but mutably.
     pub fn chain_keys_mut(&mut self) -> impl Iterator<Item = &mut ChainKey> {
         let keys = match self {
             Self::Backup(spec) => {
-                let next = spec.job_options.next_full.as_mut();
+                let next = spec.next_full.as_mut();
                 vec![
                     spec.encryption.as_mut(),
                     next.and_then(|full| full.key.as_mut()),
                 ]
             }
             Self::Restore(spec) => {
-                let later = spec.job_options.later_chains.iter_mut();
+                let later = spec.resolved.later_chains.iter_mut();
                 let later = later.map(|chain| chain.key.as_mut());
                 later.chain([spec.encryption.as_mut()]).collect()
             }
@@ -548,29 +476,5 @@ impl JobSpec {
         };
         let read = layers.iter().map(|(path, _)| &path.full);
         one.into_iter().chain(read).chain(many).map(String::as_str)
-    }
-}
-
-/// Serialises a map as a list of pairs, because text formats allow only string keys.
-mod pairs {
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-    use std::collections::BTreeMap;
-
-    pub(super) fn serialize<K: Serialize, V: Serialize, S: Serializer>(
-        map: &BTreeMap<K, V>,
-        serializer: S,
-    ) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(map)
-    }
-
-    pub(super) fn deserialize<'de, K, V, D>(deserializer: D) -> Result<BTreeMap<K, V>, D::Error>
-    where
-        K: Deserialize<'de> + Ord,
-        V: Deserialize<'de>,
-        D: Deserializer<'de>,
-    {
-        Ok(Vec::<(K, V)>::deserialize(deserializer)?
-            .into_iter()
-            .collect())
     }
 }

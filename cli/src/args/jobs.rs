@@ -1,16 +1,16 @@
 //! Arguments of the commands for backups, restores and jobs.
 
 use clap::{Args, Subcommand, ValueHint};
-use holdfast_types::{AsOf, Fault, Locality};
+use holdfast_types::{AsOf, BackupOptions, Fault, Locality, RestoreOptions};
 use std::convert::Infallible;
 use std::str::FromStr;
 
 use super::collection::CollectionArg;
 use super::customer::LinkFileArgs;
-use super::help::{CLUSTER, ENCRYPTION, HERE, LEFT_OUT, NAMES};
+use super::help::{CLUSTER, ENCRYPTION, HERE, NAMES};
 use super::keys::KeyArgs;
 use super::member::RawAddress;
-use super::options::{BackupOptionArgs, RestoreOptionArgs};
+use super::options::OptionArgs;
 use super::times::{self, RestoreTime};
 
 /// The default number of streams for a job that runs without a cluster.
@@ -113,7 +113,7 @@ pub struct BackupArgs {
     #[arg(long, conflicts_with = "no_chain")]
     pub follow: bool,
     #[command(flatten)]
-    pub options: BackupOptionArgs,
+    pub options: OptionArgs<BackupOptions>,
     #[command(flatten)]
     pub keys: KeyArgs,
     /// The function that derives a key from the passphrase of a new chain
@@ -167,7 +167,7 @@ fn first_given<const N: usize>(options: [(&'static str, bool); N]) -> Option<&'s
 
 /// Arguments of `restore`.
 #[derive(Debug, Default, Args)]
-#[command(mut_arg("globals_only", |flag| flag.conflicts_with_all(["database", "table"])))]
+#[command(mut_arg("globals_only", |flag| flag.conflicts_with_all(["database", "table", "globals"])))]
 pub struct RestoreArgs {
     /// A source's name, or a collection: a directory or a URI. With FROM, all its databases are
     /// restored; otherwise you choose one
@@ -234,35 +234,9 @@ pub struct RestoreArgs {
     #[arg(long, help_heading = NAMES)]
     pub fail_if_exists: bool,
     #[command(flatten)]
-    pub options: RestoreOptionArgs,
+    pub options: OptionArgs<RestoreOptions>,
     #[command(flatten)]
     pub link_files: LinkFileArgs,
-    /// PostgreSQL: restore everything except the rows
-    #[arg(long, help_heading = LEFT_OUT)]
-    pub schema_only: bool,
-    /// PostgreSQL, with --schema-only: read and verify all rows as a restore would, but write none
-    #[arg(long, requires = "schema_only", help_heading = LEFT_OUT)]
-    pub verify_backup_table_data: bool,
-    /// PostgreSQL: skip foreign keys to tables that do not exist and are not restored
-    #[arg(long, help_heading = LEFT_OUT)]
-    pub skip_missing_foreign_keys: bool,
-    /// PostgreSQL, with --table: skip defaults that use a sequence that does not exist and is not
-    /// restored
-    #[arg(long, requires = "table", help_heading = LEFT_OUT)]
-    pub skip_missing_sequences: bool,
-    /// PostgreSQL, with --table: restore a sequence that another table owns, without its owner
-    #[arg(long, requires = "table", help_heading = LEFT_OUT)]
-    pub skip_missing_sequence_owners: bool,
-    /// PostgreSQL: make the restoring role the owner of everything
-    #[arg(long, help_heading = LEFT_OUT)]
-    pub no_owner: bool,
-    /// PostgreSQL: give objects of missing roles to the restoring role; skip the policies and user
-    /// mappings of such roles
-    #[arg(long, help_heading = LEFT_OUT)]
-    pub skip_missing_roles: bool,
-    /// PostgreSQL: grant no privileges; by default, those of existing roles are granted
-    #[arg(long, help_heading = LEFT_OUT)]
-    pub no_grants: bool,
     #[command(flatten)]
     pub keys: KeyArgs,
     #[command(flatten)]

@@ -1,79 +1,66 @@
-//! Flags of job options, built from [`JobOption::ALL`].
+//! The flags of a job's options, made from their declarations.
 
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, ValueHint, value_parser};
 use holdfast_client::v1;
-use holdfast_types::{Fault, JobKind, JobOption, JobOptions, ValueKind};
+use holdfast_types::{JobOption, Options, ValueKind};
 
 use super::help::LEFT_OUT;
 use crate::text_file::{read_document, read_mask};
 
-/// The job options of a backup or of a new schedule.
-pub(crate) type BackupOptionArgs = OptionArgs<false, false>;
-/// The job options of a restore.
-pub(crate) type RestoreOptionArgs = OptionArgs<true, false>;
-/// Changes to the job options of a schedule. Switches take `true` or `false` here.
-pub(crate) type AlterOptionArgs = OptionArgs<false, true>;
-
-/// The job options on a command line.
+/// The options on a command line. With `ALTER` they are changes: a switch takes `true` or `false`, and an empty
+/// value restores the default.
 #[derive(Debug, Clone, Default)]
-pub struct OptionArgs<const RESTORE: bool, const ALTER: bool> {
-    /// As a request carries them; `None` if no flag was given.
-    pub wire: Option<v1::JobOptions>,
-    pub parsed: JobOptions,
+pub struct OptionArgs<T, const ALTER: bool = false> {
+    pub parsed: T,
+    /// The options as they were typed.
+    typed: Option<v1::JobOptions>,
 }
 
-impl<const RESTORE: bool, const ALTER: bool> OptionArgs<RESTORE, ALTER> {
-    fn options() -> impl Iterator<Item = &'static JobOption> {
-        JobOption::of(if RESTORE {
-            JobKind::Restore
+impl<T: Options, const ALTER: bool> OptionArgs<T, ALTER> {
+    /// Returns the options as a request carries them.
+    pub(crate) fn wire(&self) -> Option<v1::JobOptions> {
+        if ALTER {
+            self.typed.clone()
         } else {
-            JobKind::Backup
-        })
+            v1::JobOptions::of(&self.parsed)
+        }
     }
 
-    /// Replaces the values of one option.
-    pub(crate) fn set(&mut self, name: &str, values: &[String]) -> Result<(), Fault> {
-        self.parsed.set(name, values)?;
-        self.wire = v1::JobOptions::of(self.parsed.values());
-        Ok(())
-    }
-
-    fn flag(option: &'static JobOption) -> Arg {
+    fn flag(option: JobOption) -> Arg {
         let flag = Arg::new(option.name)
-            .long(option.flag)
+            .long(option.flag())
             .short_alias(option.short)
             .groups(ALTER.then_some("changes"))
-            .help_heading(option.is_filter().then_some(LEFT_OUT));
+            .help_heading(option.is_filter.then_some(LEFT_OUT));
         let mut help = option.help.to_owned();
-        let flag = match option.kind() {
+        let flag = match option.kind {
             ValueKind::Bool { .. } if ALTER => flag
                 .value_name("true|false")
                 .value_parser(value_parser!(bool)),
             ValueKind::Bool { .. } => flag.action(ArgAction::SetTrue),
-            ValueKind::Patterns => {
+            ValueKind::Texts => {
                 help += "; may be repeated";
-                flag.value_name(option.value_name())
-                    .action(ArgAction::Append)
+                flag.value_name(option.value_name).action(ArgAction::Append)
             }
-            ValueKind::Text if option.is_document() => flag
-                .value_name(option.value_name())
+            ValueKind::Document => flag
+                .value_name(option.value_name)
                 .value_hint(ValueHint::FilePath)
                 .value_parser(move |path: &str| match path {
                     "" if ALTER => Ok(String::new()),
                     _ if option.name.ends_with("mask") => read_mask(path),
                     _ => read_document(path),
                 }),
-            ValueKind::Duration | ValueKind::Text => flag.value_name(option.value_name()),
+            ValueKind::Duration | ValueKind::Text => flag.value_name(option.value_name),
         };
-        if ALTER && !matches!(option.kind(), ValueKind::Bool { .. }) {
+        if ALTER && !matches!(option.kind, ValueKind::Bool { .. }) {
             help += "; replaces the old value, and an empty value restores the default";
         }
         flag.help(help)
     }
 
     fn values(option: &JobOption, matches: &ArgMatches) -> Option<Vec<String>> {
-        let ValueKind::Bool { default } = option.kind() else {
+        let ValueKind::Bool { default } = option.kind else {
             return Some(matches.get_many::<String>(option.name)?.cloned().collect());
         };
         let is_on = *matches.get_one::<bool>(option.name)?;
@@ -81,9 +68,9 @@ impl<const RESTORE: bool, const ALTER: bool> OptionArgs<RESTORE, ALTER> {
     }
 }
 
-impl<const RESTORE: bool, const ALTER: bool> Args for OptionArgs<RESTORE, ALTER> {
+impl<T: Options, const ALTER: bool> Args for OptionArgs<T, ALTER> {
     fn augment_args(command: Command) -> Command {
-        command.args(Self::options().map(Self::flag))
+        command.args(T::list().into_iter().map(Self::flag))
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -91,13 +78,14 @@ impl<const RESTORE: bool, const ALTER: bool> Args for OptionArgs<RESTORE, ALTER>
     }
 }
 
-impl<const RESTORE: bool, const ALTER: bool> FromArgMatches for OptionArgs<RESTORE, ALTER> {
+impl<T: Options, const ALTER: bool> FromArgMatches for OptionArgs<T, ALTER> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let given =
-            Self::options().filter_map(|option| Some((option, Self::values(option, matches)?)));
-        let wire = v1::JobOptions::of(given);
-        match wire.clone().unwrap_or_default().read() {
-            Ok(parsed) => Ok(Self { wire, parsed }),
+        let given = T::list()
+            .into_iter()
+            .filter_map(|option| Some((option.name, Self::values(&option, matches)?)));
+        let typed = v1::JobOptions::of_texts(given);
+        match v1::JobOptions::read(typed.as_ref()) {
+            Ok(parsed) => Ok(Self { parsed, typed }),
             Err(fault) => Err(clap::Error::raw(ErrorKind::ValueValidation, fault)),
         }
     }
@@ -110,15 +98,17 @@ impl<const RESTORE: bool, const ALTER: bool> FromArgMatches for OptionArgs<RESTO
 
 #[cfg(test)]
 mod tests {
+    use holdfast_types::Options;
+
     use crate::args::{Cli, Command};
 
     fn given(line: &str) -> Result<String, clap::Error> {
         let options = match Cli::read(line.split(' '))?.command {
-            Command::Backup(arguments) => arguments.options.parsed,
-            Command::Restore(arguments) => arguments.options.parsed,
+            Command::Backup(arguments) => arguments.options.parsed.given(),
+            Command::Restore(arguments) => arguments.options.parsed.given(),
             other => panic!("{other:?}"),
         };
-        Ok(options.given().join(", "))
+        Ok(options.join(", "))
     }
 
     #[test]

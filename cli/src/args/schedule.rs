@@ -1,14 +1,14 @@
 //! Schedules on the command line.
 
 use clap::{Args, Subcommand, ValueHint};
-use holdfast_types::{Locality, OnFailure, OnPrevious};
+use holdfast_types::{BackupOptions, Locality, OnFailure, OnPrevious};
 
 use super::calendar::CalendarArgs;
 use super::collection::CollectionArg;
 use super::copy::ScheduleCopyArgs;
 use super::jobs::TargetArgs;
 use super::keys::{KeyArgs, NewKeyArgs};
-use super::options::{AlterOptionArgs, BackupOptionArgs};
+use super::options::OptionArgs;
 use super::times;
 
 /// The subcommands of `schedule`.
@@ -89,7 +89,7 @@ pub struct CreateScheduleArgs {
     #[command(flatten)]
     pub target: TargetArgs,
     #[command(flatten)]
-    pub options: BackupOptionArgs,
+    pub options: OptionArgs<BackupOptions>,
     /// Keep every version of every row between the backups
     #[arg(long)]
     pub revision_history: bool,
@@ -163,7 +163,7 @@ pub struct AlterScheduleArgs {
     #[arg(long, value_name = "LOCALITY", group = "changes")]
     pub execution_locality: Option<Locality>,
     #[command(flatten)]
-    pub options: AlterOptionArgs,
+    pub options: OptionArgs<BackupOptions, true>,
     /// After a failure: retry, reschedule or pause
     #[arg(long, value_name = "WHAT", group = "changes")]
     pub on_execution_failure: Option<OnFailure>,
@@ -201,7 +201,7 @@ mod tests {
     use super::*;
     use crate::args::{Cli, Command};
     use clap::{CommandFactory, Parser};
-    use holdfast_types::{Globals, JobOptions, Millis};
+    use holdfast_types::{Millis, Options};
     use std::collections::BTreeSet;
 
     /// Options that define a schedule. Changing one requires a new schedule.
@@ -245,13 +245,13 @@ mod tests {
             let Command::Schedule(ScheduleCommand::Update(arguments)) = cli.command else {
                 panic!("another command");
             };
-            let mut before = JobOptions {
-                globals: Globals::Without,
+            let mut before = BackupOptions {
+                globals: false,
                 give_up_after: Some(Millis(1_000)),
-                ..JobOptions::default()
+                ..BackupOptions::default()
             };
             before.exclude.tables = vec!["log".to_owned()];
-            let after = arguments.options.wire?.apply_to(before).expect("legal");
+            let after = arguments.options.wire()?.apply_to(before).expect("legal");
             Some(after.given().join(", "))
         };
         assert_eq!(altered("--label x"), None);

@@ -1,7 +1,8 @@
 //! Arguments of `standby`.
 
+use super::options::OptionArgs;
 use clap::{ArgGroup, Args, Subcommand, ValueHint};
-use holdfast_types::{Fault, parse_interval};
+use holdfast_types::{Fault, RestoreOptions, Rights, parse_interval};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -135,15 +136,8 @@ pub struct StandbyArgs {
     /// The member of the backup, if it has several
     #[arg(long, value_name = "NAME[=MEMBER]")]
     only: Option<String>,
-    /// Leave all objects to the standby's role
-    #[arg(long)]
-    no_owner: bool,
-    /// Leave out all privileges
-    #[arg(long)]
-    no_grants: bool,
-    /// Leave the objects of missing roles to the standby's role
-    #[arg(long)]
-    skip_missing_roles: bool,
+    #[command(flatten)]
+    rights: OptionArgs<Rights>,
     #[command(flatten)]
     keys: KeyArgs,
     #[command(flatten)]
@@ -168,6 +162,8 @@ impl StandbyArgs {
 
     /// Returns the restore that the standby is the beginning of.
     pub(crate) fn into_restore(self, as_of: Option<RestoreTime>) -> RestoreArgs {
+        let mut options = OptionArgs::<RestoreOptions>::default();
+        options.parsed.rights = self.rights.parsed;
         RestoreArgs {
             words: self.words,
             from: self.from,
@@ -180,9 +176,7 @@ impl StandbyArgs {
             as_of,
             only: self.only.into_iter().collect(),
             new_db_name: self.new_db_name,
-            no_owner: self.no_owner,
-            no_grants: self.no_grants,
-            skip_missing_roles: self.skip_missing_roles,
+            options,
             keys: self.keys,
             one_shot: self.one_shot,
             into_source: self.into_source,

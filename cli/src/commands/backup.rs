@@ -9,7 +9,7 @@ use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress, is_server_address};
 use holdfast_postgres_local::{HOLD_PREFIX, OpenServer};
 use holdfast_types::check::MemberCheck;
-use holdfast_types::{ErrorCode, Fault, JobState};
+use holdfast_types::{ErrorCode, Fault, JobState, Options};
 
 use self::following::FollowEnd;
 use self::restore_line::RestoreLine;
@@ -413,7 +413,7 @@ fn request(
         start_chain,
         more_into,
         encryption: None,
-        options: arguments.options.wire,
+        options: arguments.options.wire(),
     })
 }
 

@@ -222,7 +222,7 @@ fn create(
         dry_run: false,
         restore_test: arguments.prove.unwrap_or_default(),
         restore_test_into: arguments.prove_into.unwrap_or_default(),
-        options: arguments.options.wire,
+        options: arguments.options.wire(),
         keep_calendar: arguments.calendar.wire(),
         time_zone: arguments.calendar.time_zone.unwrap_or_default(),
         copy: wire_copy(context, &arguments.copy)?,
@@ -282,6 +282,6 @@ fn alter(
         keep_calendar: arguments.calendar.wire(),
         time_zone: arguments.calendar.time_zone,
         copy: wire_copy(context, &arguments.copy)?,
-        options: arguments.options.wire,
+        options: arguments.options.wire(),
     })
 }

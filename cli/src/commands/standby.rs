@@ -6,7 +6,7 @@ mod cutover;
 use holdfast_client::standbys::list_standbys;
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::server_address::ServerAddress;
-use holdfast_types::{Fault, JobState, printable};
+use holdfast_types::{Fault, JobState, Options, printable};
 
 use self::address::split_address;
 use crate::args::StandbyCommand;
@@ -59,7 +59,7 @@ pub(crate) async fn run(context: &Context, command: StandbyCommand) -> Result<Ex
         } => {
             let mut arguments = standby.into_restore(as_of);
             arguments.subdir = subdir;
-            arguments.options.set("accept", &accept)?;
+            arguments.options.parsed.set("accept", &accept)?;
             (StandbyAction::Promote, arguments)
         }
         StandbyCommand::Add {

@@ -5,7 +5,7 @@ mod schedule;
 use holdfast_client::v1;
 use holdfast_env::{Env, decode_text, read_at_most, with_line_feeds};
 use holdfast_postgres_local::server_address::{MAINTENANCE, connection_string, translate_address};
-use holdfast_types::{Fault, Role};
+use holdfast_types::{Fault, Rights, Role};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -219,9 +219,11 @@ impl Declaration {
                 tables: Vec::new(),
             }),
             into_source: self.find_server(&require(entry.on, "on")?)?.name.clone(),
-            owners: entry.no_owner.map(|is_left_out| !is_left_out),
-            grants: entry.no_grants.map(|is_left_out| !is_left_out),
-            skip_missing_roles: entry.skip_missing_roles.unwrap_or_default(),
+            options: v1::JobOptions::of(&Rights {
+                grants: entry.no_grants != Some(true),
+                owners: entry.no_owner != Some(true),
+                skip_missing_roles: entry.skip_missing_roles == Some(true),
+            }),
             ..v1::SubmitRestoreRequest::default()
         };
         Ok(DeclaredStandby {

@@ -432,9 +432,7 @@ impl Planner<'_> {
                 .target
                 .iter()
                 .all(|target| target.databases.contains(&present.origin))
-            && (restore.owners == Some(false)) == present.no_owner
-            && (restore.grants == Some(false)) == present.no_grants
-            && restore.skip_missing_roles == present.skip_missing_roles;
+            && restore.read_options()?.rights == present.rights();
         if is_same {
             return Ok(None);
         }

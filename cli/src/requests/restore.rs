@@ -7,7 +7,7 @@ pub(crate) mod standing_cluster;
 
 use holdfast_client::{ControlApi, Zone, v1};
 use holdfast_postgres_local::server_address::{ServerAddress, is_server_address};
-use holdfast_types::{ALL_DATABASES, ErrorCode, Fault};
+use holdfast_types::{ALL_DATABASES, ErrorCode, Fault, Options};
 use std::collections::BTreeSet;
 
 use super::fields::{print_resolved_time, wire_target, wire_text};
@@ -56,7 +56,7 @@ pub(crate) async fn read_invocation(
             .link_files
             .read_before(&context.env, typed)
             .await?;
-        arguments.options.set("links", &links)?;
+        arguments.options.parsed.set("links", &links)?;
     }
     // Only a cluster can find the collection by a name, so a lone word may be a directory.
     let needs_collection = arguments.local || arguments.to.is_some() || words.to.is_some();
@@ -360,20 +360,11 @@ impl RestoreInvocation {
                 && !arguments.fail_if_exists
                 && !arguments.options.parsed.strict,
             utc_offset: self.utc_offset,
-            commits_are_collected: false,
-            expected_name: String::new(),
             new_table_name: arguments.new_table_name.unwrap_or_default(),
-            schema_only: arguments.schema_only,
-            skip_missing_foreign_keys: arguments.skip_missing_foreign_keys,
-            grants: arguments.no_grants.then_some(false),
-            owners: arguments.no_owner.then_some(false),
-            skip_missing_roles: arguments.skip_missing_roles,
-            skip_missing_sequences: arguments.skip_missing_sequences,
-            skip_missing_sequence_owners: arguments.skip_missing_sequence_owners,
-            verify_backup_table_data: arguments.verify_backup_table_data,
             members: arguments.only,
             encryption: self.encryption,
-            options: arguments.options.wire,
+            options: arguments.options.wire(),
+            ..v1::SubmitRestoreRequest::default()
         })
     }
 }

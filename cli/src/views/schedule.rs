@@ -1,7 +1,7 @@
 //! Schedules.
 
 use holdfast_client::{describe_copy, describe_retention, v1};
-use holdfast_types::{ByteCount, ScheduledLayer};
+use holdfast_types::{BackupOptions, ByteCount, Options, ScheduledLayer};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -145,11 +145,7 @@ impl ScheduleView {
         };
         let keys = self.0.keys.as_ref();
         let keys = keys.map(keys_text).unwrap_or_default();
-        let options = self
-            .0
-            .options
-            .as_ref()
-            .and_then(|options| options.read().ok());
+        let options = v1::JobOptions::read::<BackupOptions>(self.0.options.as_ref());
         let test = self.0.restore_test.clone().unwrap_or_default();
         let error = test.last.as_ref().and_then(|last| last.error.as_ref());
         let error = error.map(|error| error.message.clone());

@@ -15,6 +15,7 @@ use std::time::Duration;
 use super::term_loop::TermLoop;
 use crate::core::Core;
 use crate::jobs::backup::submit_scheduled;
+use crate::jobs::standby::StandbyJob;
 use crate::leader_term::LeaderTerm;
 use crate::pauses::choose_pause;
 use crate::schedule::{additions_of, ends_chain, make_request};
@@ -84,10 +85,9 @@ fn choose_action(ledger: &Ledger, hold: &HoldRecord, now: Timestamp) -> Option<C
 /// chain yet, as after a move to another collection.
 fn is_log_needed(ledger: &Ledger, former: &BackupTemplate) -> bool {
     let has_standby = ledger.open_jobs().any(|job| {
-        let options = job.spec().job_options();
         !job.state().is_terminal()
             && job.spec().collection() == former.collection
-            && options.is_some_and(|options| options.standby.is_some())
+            && StandbyJob::of(job).is_some()
     });
     let has_chain = |template: &BackupTemplate| {
         let holds = ledger

@@ -13,6 +13,7 @@ use std::time::Duration;
 use super::term_loop::TermLoop;
 use crate::core::Core;
 use crate::grant::{digest_access, task_grant};
+use crate::jobs::standby::StandbyJob;
 use crate::leader_term::LeaderTerm;
 use crate::sessions::SessionId;
 
@@ -40,8 +41,7 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
 }
 
 fn is_endless(job: &Job) -> bool {
-    let options = job.spec().job_options();
-    job.kind() == JobKind::Follow || options.is_some_and(|options| options.standby.is_some())
+    job.kind() == JobKind::Follow || StandbyJob::of(job).is_some()
 }
 
 fn send_changed_grants(

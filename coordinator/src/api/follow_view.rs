@@ -52,10 +52,7 @@ fn open_transaction_view(transaction: &OpenTransaction) -> v1::OpenTransaction {
 /// Returns how far each database of a follow job is protected. Empty for other jobs.
 pub(super) fn followed(job: &Job, context: ViewContext<'_>) -> Vec<v1::FollowedDatabase> {
     let members = job.spec().members();
-    let promise = job
-        .spec()
-        .job_options()
-        .and_then(|options| options.recovery_point);
+    let promise = job.spec().recovery_point();
     let is_logged = matches!(job.spec().as_ref(), JobSpec::Follow(spec) if spec.kind.is_logged());
     let clocks = match job.spec().source() {
         Some(source) if is_logged => context.list_clocks(source),

@@ -6,7 +6,7 @@ use holdfast_ledger::{
 use holdfast_proto::{fault_to_wire, v1};
 use holdfast_types::{
     Fault, JobKind, JobPurpose, JobSpec, JobState, Millis, NEXT_STEP, NoteKind, OPEN_EARLY,
-    RestorePurpose, RestoreSpec, Target, Timestamp, reword_member,
+    RestoreJob, RestoreSpec, Target, Timestamp, reword_member,
 };
 
 use super::follow_view::{followed, following_status};
@@ -152,9 +152,11 @@ fn restored_total(target: &Target) -> u64 {
 /// Returns the named objects of a restore, with their new names.
 pub(super) fn restored(spec: &RestoreSpec) -> Vec<v1::RestoredObject> {
     let object = |name: String, new_name: String| v1::RestoredObject { name, new_name };
-    match spec.job_options.purpose() {
-        RestorePurpose::Restore | RestorePurpose::Test(_) | RestorePurpose::Promotion(_) => {}
-        RestorePurpose::Undo(_) | RestorePurpose::Standby(_) => return Vec::new(),
+    if matches!(
+        spec.job,
+        RestoreJob::Undo { .. } | RestoreJob::Standby { .. }
+    ) {
+        return Vec::new();
     }
     match &spec.target {
         Target::Source => Vec::new(),

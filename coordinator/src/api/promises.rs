@@ -67,9 +67,9 @@ impl<'a> Promise<'a> {
             [] => self.follower.or_else(|| self.find_lost_follower()),
             _ => self.follower,
         };
-        let kept = follower.and_then(|job| job.spec().job_options()?.recovery_point);
+        let kept = follower.and_then(|job| job.spec().recovery_point());
         let schedules = self.schedules.iter();
-        let asked = schedules.filter_map(|schedule| schedule.template.job_options.recovery_point);
+        let asked = schedules.filter_map(|schedule| schedule.template.options.recovery_point);
         kept.or(asked.min())
     }
 }

@@ -37,8 +37,8 @@ impl Coordinator {
             name: source.to_string(),
             schedule: Some(v1::ScheduleScope {
                 databases: wire_target(&template.target).databases,
-                followed: template.job_options.recovery_point.is_some(),
-                publication: template.job_options.publication,
+                followed: template.options.recovery_point.is_some(),
+                publication: template.options.publication,
             }),
             ..v1::CheckSourceRequest::default()
         };

@@ -98,9 +98,9 @@ pub(super) fn standby_view(
             .first()
             .map(|member| member.from.to_string())
             .unwrap_or_default(),
-        no_owner: !own.spec.options.owners,
-        no_grants: !own.spec.options.grants,
-        skip_missing_roles: own.spec.options.skip_missing_roles,
+        no_owner: !own.rights.owners,
+        no_grants: !own.rights.grants,
+        skip_missing_roles: own.rights.skip_missing_roles,
         dropped: job.state().is_terminal()
             && job
                 .notes()

@@ -4,10 +4,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_collection::{ChainSelection, ChainSummary, CollectionStore};
 use holdfast_format::ManifestMember;
 use holdfast_proto::{ChangeOrder, ChangeQuery, WorkerRequest, to_json};
-use holdfast_types::{
-    Digest, Fault, JobOptions, JobSpec, Locality, MemberName, RestoreMember, RestoreOptions,
-    RestoreSpec, SourceName, Target, Timestamp,
-};
+use holdfast_types::{ Digest, Fault, JobSpec, Locality, MemberName, Resolved, RestoreJob,     RestoreMember, RestoreSpec, SourceName, Target, Timestamp, };
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,14 +42,6 @@ impl ChainMember {
     /// Whether it is the same member as one of a later chain, but on another server.
     pub(crate) fn precedes(&self, later: &Self) -> bool {
         self.name() == later.name() && self.server != later.server
-    }
-
-    /// Adds the later chains to a query, because an order's specification does not carry them.
-    fn extend(&self, query: &ChangeQuery) -> ChangeQuery {
-        ChangeQuery::Extended {
-            query: Box::new(query.clone()),
-            later_chains: self.spec.job_options.later_chains.clone(),
-        }
     }
 
     /// Gives the member the address of its counterpart in the named source, or else in the source
@@ -267,12 +256,12 @@ impl<'a> ChainSearch<'a> {
                 as_of: newest.end.into(),
                 renamed: BTreeMap::new(),
                 tables: BTreeMap::new(),
-                options: RestoreOptions::default(),
                 into_existing: true,
                 execution_locality: Locality::default(),
                 part_size: 1,
                 encryption: open.key.clone(),
-                job_options: JobOptions::default(),
+                job: RestoreJob::default(),
+                resolved: Resolved::default(),
             };
             members.push(ChainMember {
                 spec,
@@ -374,7 +363,7 @@ impl<'a> ChainSearch<'a> {
         let present = core.current_term.handle().ok_or_else(no_leader)?;
         let spec = JobSpec::Restore(member.spec.clone());
         // Resolve external connections, because workers do not know them.
-        let JobSpec::Restore(spec) = core
+        let JobSpec::Restore(mut spec) = core
             .replica
             .read(|ledger| for_worker(ledger, &core.config.cluster_key, &spec))?
         else {
@@ -391,11 +380,13 @@ impl<'a> ChainSearch<'a> {
         );
         let id = Digest::of(&to_json(&question));
         let place = spec.members[0].member.locality.clone();
-        let request = WorkerRequest::Changes(Box::new(ChangeOrder {
-            id,
-            spec,
-            query: member.extend(query),
-        }));
+        // An order has them in its query.
+        let later_chains = std::mem::take(&mut spec.resolved.later_chains);
+        let query = ChangeQuery::Extended {
+            query: Box::new(query.clone()),
+            later_chains,
+        };
+        let request = WorkerRequest::Changes(Box::new(ChangeOrder { id, spec, query }));
         ask_until_answered(core, &present.term, &place, request).await
     }
 

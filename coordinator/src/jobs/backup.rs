@@ -14,12 +14,7 @@ use holdfast_format::AppendRequest;
 use holdfast_keys::KeyRing;
 use holdfast_ledger::{Job, LayerRecord, Ledger};
 use holdfast_proto::v1;
-use holdfast_types::{
-    AsOf, BackupMember, BackupMode, BackupSpec, ChainKey, ClusterId, ErrorCode, Fault, FaultKind,
-    Hlc, HoldUse, JobKind, JobOptions, JobSpec, LayerPath, Locality, Millis, NextFull, ParentLayer,
-    RequestKey, SourceKind, SourceName, SourceRecord, Target, Timestamp, full_subdir,
-    incremental_subdir,
-};
+use holdfast_types::{     AsOf, BackupMember, BackupMode, BackupOptions, BackupSpec, ChainKey, ClusterId, ErrorCode,     Fault, FaultKind, Hlc, HoldUse, JobSpec, LayerPath, Locality, Millis, NextFull,     Options, ParentLayer, RequestKey, SourceKind, SourceName, SourceRecord, Target, Timestamp,     full_subdir, incremental_subdir, };
 
 use self::beside_schedule::fit_to_schedule;
 use self::full_date::date_full;
@@ -29,9 +24,7 @@ use crate::encryption::{new_chain, open_by_any, read_ring};
 use crate::location::Collection;
 use crate::submit::sources::identify;
 use crate::submit::target::read_target;
-use crate::submit::{
-    catch_up, earlier_job, execution_locality, job_options, part_size, propose, request_key,
-};
+use crate::submit::{catch_up, earlier_job, execution_locality, part_size, propose, request_key};
 
 /// The number of consecutive directories, ten milliseconds apart, that are tried for a backup as of
 /// now. Another backup may have just taken the first.
@@ -50,7 +43,7 @@ pub(crate) struct BackupRequest {
     pub(crate) history: bool,
     start_chain: Option<bool>,
     pub(crate) execution_locality: Locality,
-    pub(crate) job_options: JobOptions,
+    pub(crate) options: BackupOptions,
     keys: KeyRing,
     /// A schedule's former keys, one of which may open the chain instead.
     former: Vec<KeyRing>,
@@ -88,7 +81,7 @@ pub(crate) fn read(
         history: request.revision_history,
         start_chain: request.start_chain,
         execution_locality: execution_locality(&request.execution_locality)?,
-        job_options: job_options(request.options)?,
+        options: v1::JobOptions::read(request.options.as_ref())?,
         keys: read_ring(request.encryption)?,
         former: Vec::new(),
     })
@@ -96,20 +89,14 @@ pub(crate) fn read(
 
 /// Applies or refuses the options that only schedules store.
 fn take_schedule_options(parsed: &mut BackupRequest) -> Result<(), Fault> {
-    if parsed.job_options.compact {
-        return Err(Fault::invalid("compact is an option of schedules")
-            .hint("merge a chain's incrementals with `holdfast backups compact`"));
-    }
-    if parsed.job_options.prove_limit_mib.is_some() {
+    let mut given = parsed.options.values().into_iter();
+    if let Some((option, _)) = given.find(|(option, _)| option.needs_schedule) {
+        let message = format!("{} is an option of schedules", option.name);
         return Err(
-            Fault::invalid("prove_limit_mib is an option of schedules").hint("leave it out")
+            Fault::invalid(message).hint("leave it out, or give it to `holdfast schedule add`")
         );
     }
-    if !parsed.job_options.refresh.is_empty() {
-        return Err(Fault::invalid("refresh is an option of schedules")
-            .hint("for one masked copy, use `holdfast restore --mask`"));
-    }
-    let no_chain = std::mem::take(&mut parsed.job_options.no_chain);
+    let no_chain = std::mem::take(&mut parsed.options.no_chain);
     if no_chain {
         if parsed.start_chain == Some(true) {
             return Err(
@@ -134,7 +121,7 @@ pub(crate) struct AcceptedBackup {
 pub(crate) struct Additions {
     /// The schedule's former keys, which are tried if the request's keys do not open the chain.
     pub(crate) former: Vec<KeyRing>,
-    /// See [`JobOptions::next_full`].
+    /// See [`BackupSpec::next_full`].
     pub(crate) next_full: Option<Box<NextFull>>,
 }
 
@@ -184,7 +171,7 @@ async fn submit_once(
     } else {
         let note = fit_to_schedule(core, &mut parsed, source.kind).await?;
         // Without a schedule, only a follower would advance the chain's slot.
-        if parsed.job_options.recovery_point.is_none() {
+        if parsed.options.recovery_point.is_none() {
             parsed.start_chain.get_or_insert(false);
         }
         note
@@ -229,10 +216,9 @@ async fn submit_once(
         part_size: part_size(core),
         hold,
         encryption: layer.key,
-        job_options: JobOptions {
-            next_full: added.next_full,
-            ..parsed.job_options
-        },
+        options: parsed.options,
+        uses_log: false,
+        next_full: added.next_full,
     };
     let ended = core
         .replica
@@ -281,7 +267,7 @@ pub(crate) fn check_capabilities(kind: SourceKind, parsed: &BackupRequest) -> Re
         let what = format!("source {} of kind {kind} {what}", parsed.source);
         Err(Fault::new(code, what).hint(hint))
     };
-    parsed.job_options.check(JobKind::Backup, kind)?;
+    parsed.options.check(kind)?;
     if kind.is_logged() {
         if parsed.as_of.is_some() {
             return refuse(
@@ -291,7 +277,7 @@ pub(crate) fn check_capabilities(kind: SourceKind, parsed: &BackupRequest) -> Re
             );
         }
         let is_alone = parsed.start_chain == Some(false) && parsed.mode == BackupMode::Full;
-        if is_alone && parsed.job_options.recovery_point.is_some() {
+        if is_alone && parsed.options.recovery_point.is_some() {
             return refuse(
                 ErrorCode::InvalidArgument,
                 "can be followed only in a chain, and this backup starts none",

@@ -17,10 +17,7 @@ mod shortfalls;
 use holdfast_format::{Chain, Manifest, RestorePlan};
 use holdfast_proto::v1;
 use holdfast_types::mask::MaskSecret;
-use holdfast_types::{
-    ChainKey, Fault, JobOptions, JobSpec, LogPoint, Millis, RestoreSpec, SourceRecord, TableName,
-    Target, Timestamp, check_shortfalls,
-};
+use holdfast_types::{ ChainKey, Fault, JobSpec, LogPoint, Millis, Resolved, RestoreJob, RestoreSpec,     SourceRecord, TableName, Target, Timestamp, check_shortfalls, };
 use std::collections::BTreeSet;
 
 use self::departed_tables::find_departed_tables;
@@ -105,7 +102,7 @@ pub(crate) async fn restore_spec(
     parsed.last_state &= state_use != StateUse::Standby;
     let (spec, mut notes) = resolve(core, &parsed, core.env.clock.now()).await?;
     notes.splice(..0, side);
-    notes.extend(spec.job_options.shortfalls.iter().cloned());
+    notes.extend(spec.resolved.shortfalls.iter().cloned());
     Ok((spec, notes))
 }
 
@@ -123,7 +120,7 @@ pub(crate) async fn collect_for_restore(
         return Ok(v1::CollectCommitsResponse::default());
     }
     let (_, commits) = Box::pin(find_current_chain(core, &parsed, core.env.clock.now())).await?;
-    check_shortfalls(&commits.shortfalls, &parsed.job_options.accept)?;
+    check_shortfalls(&commits.shortfalls, &parsed.options.accept)?;
     let accepted = commits
         .shortfalls
         .into_iter()
@@ -175,7 +172,7 @@ async fn resolve(
     let (found, commits) = Box::pin(find_current_chain(core, parsed, now)).await?;
     let (plan, log_point) = found.plan(parsed)?;
     let newest = newest_layer(&found.chain, &plan)?;
-    let exclude = parsed.job_options.exclude.read()?;
+    let exclude = parsed.options.exclude.read()?;
     check_missing(newest, &parsed.target, &parsed.members, &exclude)?;
     let mut shortfalls = Box::pin(find_moves(core, parsed, &found, newest)).await?;
     shortfalls.extend(commits.shortfalls);
@@ -186,7 +183,7 @@ async fn resolve(
     if log_point.is_none() {
         shortfalls.extend(find_departed_tables(parsed, &found.chain, &plan, newest)?);
     }
-    check_shortfalls(&shortfalls, &parsed.job_options.accept)?;
+    check_shortfalls(&shortfalls, &parsed.options.accept)?;
     let fallback = find_fallback(parsed, &found, (newest, plan.at), log_point.as_ref());
     let mut fallback = Box::pin(fallback).await?;
     // The recovery point is what a lost server may cost. This one answers.
@@ -200,13 +197,13 @@ async fn resolve(
     let is_growing = commits.has_grown && commits.lost_servers.is_empty();
     let mut notes = [commits.lost_servers, commits.hindrances].concat();
     notes.extend(found.note);
-    spec.job_options.log_point = log_point.map(|point| LogPoint {
+    spec.resolved.log_point = log_point.map(|point| LogPoint {
         is_growing,
         ..point
     });
-    spec.job_options.fallback = fallback;
+    spec.resolved.fallback = fallback;
     let accepted = shortfalls.into_iter().take(MAX_SHORTFALLS);
-    spec.job_options.shortfalls = accepted.map(|shortfall| shortfall.what).collect();
+    spec.resolved.shortfalls = accepted.map(|shortfall| shortfall.what).collect();
     notes.extend(free_names(core, &mut spec, newest, &exclude, parsed).await);
     Ok((spec, notes))
 }
@@ -227,16 +224,20 @@ fn resolve_in(
         core.replica.read(|ledger| identify(ledger, into))?.1
     };
     let mut spec = spec_of(parsed, plan, newest, source, part_size(core))?;
-    if let Some(mask) = &mut spec.job_options.mask {
-        core.env
-            .entropy
-            .fill(&mut mask.secret.insert(MaskSecret([0; 32])).0);
+    if parsed.options.mask.is_some() {
+        spec.resolved.mask_secret = Some(draw_mask_secret(core));
     }
     Ok(RestoreSpec {
         encryption,
         access: parsed.collection.access(&core.config.cluster_key),
         ..spec
     })
+}
+
+fn draw_mask_secret(core: &Core) -> MaskSecret {
+    let mut secret = MaskSecret([0; 32]);
+    core.env.entropy.fill(&mut secret.0);
+    secret
 }
 
 /// Returns the layer that contains the restored instant. It records which members existed then.
@@ -269,9 +270,9 @@ fn spec_of(
     let plan = choose(plan, newest, &parsed.target, &parsed.members)?;
     let target = resolved_target(&parsed.target, &plan);
     let renamed = parsed.names.resolve(&target)?;
-    let job_options = JobOptions {
+    let resolved = Resolved {
         later_tables: list_later_tables(&target, newest),
-        ..parsed.job_options.clone()
+        ..Resolved::default()
     };
     Ok(RestoreSpec {
         members: map_members(&plan, newest, &source, &parsed.members)?,
@@ -279,7 +280,6 @@ fn spec_of(
         kind: source.kind,
         renamed: renamed.databases,
         tables: renamed.tables,
-        options: parsed.options,
         into_existing: matches!(target, Target::Tables(_)),
         target,
         collection: parsed.collection.to_string(),
@@ -289,7 +289,8 @@ fn spec_of(
         execution_locality: parsed.execution_locality.clone(),
         part_size,
         encryption: None,
-        job_options,
+        job: RestoreJob::Restore(Box::new(parsed.options.clone())),
+        resolved,
     })
 }
 

@@ -11,7 +11,8 @@ use holdfast_ledger::{Job, Ledger};
 use holdfast_proto::v1;
 use holdfast_types::standby::{OLD_OPEN, Promotion, Standby};
 use holdfast_types::{
-    AsOf, ErrorCode, Fault, JobSpec, Millis, RestoreSpec, Target, Timestamp, parse_interval,
+    AsOf, ErrorCode, Fault, JobSpec, Millis, Options, RestoreJob, RestoreOptions, RestoreSpec,
+    Rights, Target, Timestamp, parse_interval,
 };
 use prost::Message;
 use std::collections::BTreeSet;
@@ -27,8 +28,6 @@ use crate::submit::{catch_up, earlier_job, own_key, propose};
 
 const DAY: u64 = 24 * 3_600_000;
 const MAX_DELAY: Millis = Millis(7 * DAY);
-/// How long a standby waits for a worker.
-const OUTAGE_LIMIT: Millis = Millis(365 * DAY);
 
 const LATEST: &str = "latest";
 
@@ -38,6 +37,7 @@ pub(crate) struct StandbyJob<'a> {
     job: &'a Job,
     pub(crate) spec: &'a RestoreSpec,
     pub(crate) options: &'a Standby,
+    pub(crate) rights: Rights,
 }
 
 impl<'a> StandbyJob<'a> {
@@ -45,8 +45,15 @@ impl<'a> StandbyJob<'a> {
         let JobSpec::Restore(spec) = job.spec().as_ref() else {
             return None;
         };
-        let options = spec.job_options.standby.as_deref()?;
-        Some(Self { job, spec, options })
+        let RestoreJob::Standby { standby, rights } = &spec.job else {
+            return None;
+        };
+        Some(Self {
+            job,
+            spec,
+            options: standby,
+            rights: *rights,
+        })
     }
 
     fn list_unfinished(ledger: &'a Ledger) -> impl Iterator<Item = Self> {
@@ -205,13 +212,18 @@ async fn submit_promotion(
     };
     let (mut spec, mut notes) = resolve(core, request, state_use).await?;
     call::check_promotion_on(&spec.source)?;
-    spec.job_options.promotion = Some(promotion);
-    let is_drill = spec.job_options.accept.iter().any(|name| name == OLD_OPEN);
+    let RestoreOptions { rights, accept, .. } = spec.options();
+    let is_drill = accept.iter().any(|name| name == OLD_OPEN);
+    spec.job = RestoreJob::Promotion {
+        promotion,
+        rights,
+        accept,
+    };
     if promotion != Promotion::Cutover && !is_drill {
         let old = core.replica.read(|ledger| find_old_server(ledger, &spec));
         let old = old.filter(|old| call::check_promotion_on(&old.source).is_ok());
-        spec.job_options.old_server = old.map(Box::new);
-        if spec.job_options.old_server.is_some() {
+        spec.resolved.old_server = old.map(Box::new);
+        if spec.resolved.old_server.is_some() {
             notes.extend(Box::pin(handover_watch::foretell(core, &spec)).await);
         }
     }
@@ -247,15 +259,11 @@ async fn resolve(
         .target
         .as_ref()
         .is_some_and(|target| target.databases.len() == 1 && target.tables.is_empty());
-    if !is_one_database
-        || request.schema_only
-        || request
-            .options
-            .as_ref()
-            .is_some_and(|options| options.given.iter().any(|option| option.name != "accept"))
-    {
+    let mut given = request.read_options()?.values().into_iter();
+    let is_own = |name| name == "accept" || Rights::find(name).is_some();
+    if !is_one_database || given.any(|(option, _)| !is_own(option.name)) {
         return Err(Fault::invalid("a standby is one whole database")
-            .hint("name one database, and no option of a restore but accept"));
+            .hint("name one database, and no option of a restore but accept and those of owners and privileges"));
     }
     let (spec, notes) = Box::pin(restore_spec(core, request, state_use)).await?;
     if !spec.kind.is_logged() {
@@ -330,12 +338,13 @@ async fn resolve_due_state(
         Millis(0) => resolve_as_of(core, &request, LATEST.to_owned()).await?,
         delay => resolve_near(core, &request, core.env.clock.now().minus(delay)).await?,
     };
-    let job_options = &mut spec.job_options;
-    if let Some(fallback) = &mut job_options.fallback {
-        fallback.recovery_point = OUTAGE_LIMIT;
+    if let Some(fallback) = &mut spec.resolved.fallback {
+        fallback.recovery_point = RestoreSpec::STANDBY_OUTAGE_LIMIT;
     }
-    job_options.give_up_after = Some(OUTAGE_LIMIT);
-    job_options.standby = Some(Box::new(options));
+    spec.job = RestoreJob::Standby {
+        standby: options,
+        rights: spec.options().rights,
+    };
     Ok(spec)
 }
 

@@ -5,8 +5,8 @@ use holdfast_proto::{ChangeQuery, fault_to_wire, v1};
 use holdfast_types::changes::{ListedTransaction, RowFilter, TransactionSide};
 use holdfast_types::undo::{LaterChain, OnConflict, TransactionChoice, Undo, UndoPart, UndoPlan};
 use holdfast_types::{
-    ErrorCode, Fault, Hlc, JobSpec, LostCommits, Lsn, Millis, SourceName, Target, Timestamp,
-    UndoExtent, check_shortfalls,
+    ErrorCode, Fault, Hlc, JobSpec, LostCommits, Lsn, Millis, RestoreJob, SourceName, Target,
+    Timestamp, UndoExtent, check_shortfalls,
 };
 
 use crate::access::call;
@@ -80,8 +80,6 @@ impl ResolvedUndo {
             chains.splice(..0, following.into_iter().rev());
         }
         let mut member = join_chains(chains)?;
-        member.spec.job_options.customer = undo.customer.clone();
-        member.spec.job_options.accept = request.accept.clone();
         if !undo.allows_other_database {
             core.replica
                 .read(|ledger| check_not_lost(ledger, &member, &undo))?;
@@ -94,7 +92,7 @@ impl ResolvedUndo {
         })
     }
 
-    fn job(&self) -> JobSpec {
+    fn job(&self, accept: Vec<String>) -> JobSpec {
         let mut spec = self.member.spec.clone();
         spec.target = self
             .undo
@@ -103,7 +101,10 @@ impl ResolvedUndo {
             .clone()
             .map_or(Target::Source, |database| Target::Databases(vec![database]));
         spec.as_of = Hlc::at(self.undo.scope.since).into();
-        spec.job_options.undo = Some(Box::new(self.undo.clone()));
+        spec.job = RestoreJob::Undo {
+            undo: Box::new(self.undo.clone()),
+            accept,
+        };
         JobSpec::Restore(spec)
     }
 }
@@ -246,7 +247,7 @@ fn join_chains(mut chains: Vec<ChainMember>) -> Result<ChainMember, Fault> {
         layers: chain.spec.layers,
         key: chain.spec.encryption,
     });
-    oldest.spec.job_options.later_chains = later.collect();
+    oldest.spec.resolved.later_chains = later.collect();
     Ok(oldest)
 }
 
@@ -274,7 +275,7 @@ pub(crate) async fn plan_undo(
     Ok(v1::UndoPlan {
         refusal: refusal.as_ref().map(fault_to_wire),
         until: until.unwrap_or_default(),
-        description: resolved.job().describe(),
+        description: resolved.job(request.accept.clone()).describe(),
         extent: UndoExtent::of(&resolved.undo).as_str().to_owned(),
         transaction: resolved
             .transaction
@@ -318,7 +319,13 @@ pub(crate) async fn submit_undo(
         ResolvedUndo::find(core, &mut search, &request, call::check_undo_into).await
     };
     let resolved = continuation.limit(finding, |_| Err(too_slow())).await?;
-    propose(core, resolved.job(), key, core.env.clock.now()).await
+    propose(
+        core,
+        resolved.job(request.accept.clone()),
+        key,
+        core.env.clock.now(),
+    )
+    .await
 }
 
 fn too_slow() -> Fault {

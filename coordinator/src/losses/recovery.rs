@@ -5,7 +5,7 @@ use holdfast_collection::{Census, MemberCensus};
 use holdfast_format::{Manifest, ManifestMember};
 use holdfast_ledger::{Job, Ledger};
 use holdfast_types::{
-    JobSpec, JobState, LayerPath, LossAlarm, RestorePurpose, RestoreSpec, Target, Timestamp,
+    JobSpec, JobState, LayerPath, LossAlarm, RestoreJob, RestoreSpec, Target, Timestamp,
 };
 use std::collections::BTreeSet;
 
@@ -35,7 +35,7 @@ impl Recovery {
         // The restore of an emptied state has a shortfall that names the alarm.
         let whole = restores
             .iter()
-            .filter(|spec| spec.job_options.shortfalls.is_empty());
+            .filter(|spec| spec.resolved.shortfalls.is_empty());
         let fulls = whole.filter_map(|spec| spec.layers.first());
         Self {
             has_new_address: list_addresses(job) != list_addresses(earlier_job),
@@ -102,8 +102,8 @@ fn list_restores<'a>(
             return None;
         };
         let creates_databases = matches!(
-            spec.job_options.purpose(),
-            RestorePurpose::Restore | RestorePurpose::Promotion(_)
+            spec.job,
+            RestoreJob::Restore(_) | RestoreJob::Promotion { .. }
         );
         let is_recovery = creates_databases
             && job.state() == JobState::Succeeded

@@ -52,10 +52,11 @@ fn describe_objects(spec: &RestoreSpec) -> String {
         count if count > MAX_NAMES || spec.encryption.is_some() => count_of(count, noun),
         _ => format!("{noun} {}", names.join(", ")),
     };
-    if !spec.job_options.customer.is_empty() {
+    let options = spec.options();
+    if !options.customer.is_empty() {
         text += ", of one customer";
     }
-    if spec.job_options.mask.is_some() {
+    if options.mask.is_some() {
         text += ", masked";
     }
     text

@@ -123,21 +123,21 @@ pub(crate) async fn alter(
     });
     change.execution_locality = place.transpose()?;
     if let Some(changes) = request.options {
-        let options = changes.apply_to(full.template.job_options.clone())?;
+        let options = changes.apply_to(full.template.options.clone())?;
         let source = &full.template.source;
         core.replica
             .read(|ledger| submit::check_options_of(ledger, source, &options))?;
-        change.job_options = Some(options);
+        change.options = Some(options);
     }
-    let options = change.job_options.as_ref();
+    let options = change.options.as_ref();
     let needs_slots = matches!(change.pairing, Some(Pairing::Pair(..)))
         || options.is_some_and(|options| options.recovery_point.is_some());
     if needs_slots && full.keeps_no_hold() {
         Box::pin(coordinator.require_slot_limit(&full.template, &request.accept)).await?;
     }
-    let old_refresh = &full.template.job_options.refresh;
+    let old_refresh = &full.template.options.refresh;
     let refresh = change
-        .job_options
+        .options
         .as_ref()
         .map_or(old_refresh, |options| &options.refresh);
     if refresh != old_refresh || matches!(test, Some(RestoreTestChange::Set { .. })) {

@@ -4,8 +4,7 @@
 use holdfast_ledger::ScheduleRecord;
 use holdfast_proto::v1;
 use holdfast_proto::v1::submit_backup_request::Layer;
-use holdfast_types::Fault;
-use holdfast_types::mask::Refresh;
+use holdfast_types::{Fault, Options};
 
 use crate::core::Core;
 use crate::jobs::backup::Additions;
@@ -24,11 +23,12 @@ pub(crate) fn make_request(
     let template = &record.template;
     let key = &core.config.cluster_key;
     let (into, more_into) = written(key, &template.collection, &template.access)?;
-    let mut options = template.job_options.clone();
-    options.compact = false;
-    options.prove_limit_mib = None;
-    options.refresh = Refresh::default();
+    let mut options = template.options.clone();
     options.no_chain = record.keeps_no_hold();
+    let given = options
+        .values()
+        .into_iter()
+        .filter(|(option, _)| !option.needs_schedule);
     Ok(v1::SubmitBackupRequest {
         request_key,
         source: template.source.to_string(),
@@ -41,7 +41,7 @@ pub(crate) fn make_request(
         execution_locality: template.execution_locality.to_string(),
         start_chain: None,
         encryption: open_keys(core, template.keys.as_ref())?,
-        options: v1::JobOptions::of(options.values()),
+        options: v1::JobOptions::of_texts(given.map(|(option, values)| (option.name, values))),
     })
 }
 

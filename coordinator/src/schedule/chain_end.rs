@@ -282,7 +282,7 @@ impl<'a> ChainEnds<'a> {
 }
 
 fn has_recovery_point(record: &ScheduleRecord) -> bool {
-    record.template.job_options.recovery_point.is_some()
+    record.template.options.recovery_point.is_some()
 }
 
 /// Returns the wait after the last of several fulls in a row that brought no lasting chain. A few

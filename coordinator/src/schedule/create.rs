@@ -103,7 +103,7 @@ pub(crate) async fn create(
     let into = request.restore_test_into.clone();
     let accepted = request.accept.clone();
     let template = template(core, request, ignores_existing).await?;
-    if pace.incremental.is_some() || template.job_options.recovery_point.is_some() {
+    if pace.incremental.is_some() || template.options.recovery_point.is_some() {
         Box::pin(coordinator.require_slot_limit(&template, &accepted)).await?;
     }
     let test = RestoreTestOptions {
@@ -114,12 +114,7 @@ pub(crate) async fn create(
     let test = core
         .replica
         .read(|ledger| test.change(ledger, &template.source, None, now))?;
-    check_refresh(
-        &template.job_options.refresh,
-        &template,
-        None,
-        test.as_ref(),
-    )?;
+    check_refresh(&template.options.refresh, &template, None, test.as_ref())?;
     let earlier = if takes_up || ignores_existing && !retention.is_forever() {
         Box::pin(EarlierChains::find(core, &template, takes_up)).await?
     } else {

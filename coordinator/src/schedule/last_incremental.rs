@@ -111,7 +111,7 @@ impl LastIncremental {
                 let date = core.now_for(&follower.source);
                 let description = "automatic: a new full ends the chain".to_owned();
                 let mut spec = layer_for_follower(follower, &self.parent, date, description);
-                spec.job_options.next_full = next_full;
+                spec.next_full = next_full;
                 propose(core, JobSpec::Backup(spec), Some(self.key.clone()), now).await?
             }
         };
@@ -189,7 +189,7 @@ fn next_step(ledger: &Ledger, id: JobId, awaits_follower: bool) -> ClosingStep {
 fn find_follower<'a>(ledger: &'a Ledger, full: &BackupSpec) -> Option<(&'a Job, &'a BackupSpec)> {
     // Without a recovery point, a one-shot command exits after its full, and would leave the older
     // chain's hold behind.
-    let goes_on = full.job_options.recovery_point.is_some();
+    let goes_on = full.options.recovery_point.is_some();
     if !goes_on || !full.kind.is_logged() {
         return None;
     }

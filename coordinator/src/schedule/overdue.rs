@@ -176,7 +176,7 @@ mod tests {
             history: false,
             execution_locality: Locality::default(),
             keys: None,
-            job_options: Default::default(),
+            options: Default::default(),
         };
         ScheduleRecord {
             id: ScheduleId(1),

@@ -152,7 +152,7 @@ impl<'a> Viewer<'a> {
             },
             overdue_since: wire_time(overdue_since(ledger, record, context)),
             newest_backup: wire_time(newest(ledger, record, now)),
-            options: v1::JobOptions::of(template.job_options.values()),
+            options: v1::JobOptions::of(&template.options),
             restore_test: restore_test::view(ledger, record, now),
             keep_calendar: keep.and_then(|retention| v1::Calendar::of(retention.keep.calendar)),
             time_zone: Cron::read(&record.cron)

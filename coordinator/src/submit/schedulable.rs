@@ -40,7 +40,7 @@ pub(crate) async fn read_template(
         history: parsed.history,
         execution_locality: parsed.execution_locality,
         keys,
-        job_options: parsed.job_options,
+        options: parsed.options,
         copy: None,
     })
 }

@@ -194,7 +194,7 @@ async fn restores(scene: &Scene, worker: &FakeWorker, end: &str, newest: &str) {
             (spec.layers.len(), as_of.wall.to_string()),
             (layers, expected.to_owned())
         );
-        assert!(spec.options.schema_only && spec.tables.is_empty());
+        assert!(spec.options().schema_only && spec.tables.is_empty());
     }
     let table = v1::SubmitRestoreRequest {
         target: target(&[], &["bank.public.*"]),
@@ -235,7 +235,7 @@ async fn restores(scene: &Scene, worker: &FakeWorker, end: &str, newest: &str) {
     assert!(note.contains("copy.old.accounts already exists"), "{note}");
     scene.job_in(submitted.job, "succeeded").await;
     let spec = told();
-    let ending = spec.job_options.name_ending.expect("a free one");
+    let ending = spec.resolved.name_ending.expect("a free one");
     assert!(ending.ends_with("_2") && note.ends_with(&ending), "{note}");
     let late = v1::SubmitRestoreRequest {
         as_of: "2999-01-01T00:00:00Z".into(),

@@ -4,7 +4,7 @@
 
 use holdfast_proto::v1::delayed_change::Event::{self, Backup, Expiry, FullBackup, RestoreTest};
 use holdfast_proto::v1::{self, AlterScheduleRequest, CreateScheduleRequest};
-use holdfast_types::{Fault, JobOption, ValueKind};
+use holdfast_types::{BackupOptions, Fault, Options as _, ValueKind};
 use std::collections::BTreeSet;
 
 use self::Reader::{Cadence, Options, Plain, Secret, Stores};
@@ -79,7 +79,7 @@ enum Reader {
     Secret(fn(&v1::EncryptionKeys) -> String),
     /// The store of each locality.
     Stores,
-    /// The table of [`JobOption`].
+    /// The fields of [`BackupOptions`].
     Options,
 }
 
@@ -147,14 +147,8 @@ impl ScheduleSettings<'_> {
         for (tier, store) in &self.full.locality_stores {
             values.push((format!("into.{tier}"), SettingValue::Plain(store.clone())));
         }
-        for (option, given) in self
-            .full
-            .options
-            .clone()
-            .unwrap_or_default()
-            .read()?
-            .values()
-        {
+        let options: BackupOptions = v1::JobOptions::read(self.full.options.as_ref())?;
+        for (option, given) in options.values() {
             let name = format!("options.{}", option.name);
             values.push((
                 name,
@@ -286,9 +280,9 @@ fn find_option(request: &CreateScheduleRequest, name: &str) -> v1::JobOption {
     if let Some(option) = given.rfind(|option| option.name == name) {
         return option.clone();
     }
-    let values = match JobOption::named(name).map(JobOption::kind) {
+    let values = match BackupOptions::find(name).map(|option| option.kind) {
         Some(ValueKind::Bool { default }) => vec![default.to_string()],
-        Some(ValueKind::Patterns) => Vec::new(),
+        Some(ValueKind::Texts) => Vec::new(),
         _ => vec![String::new()],
     };
     v1::JobOption {

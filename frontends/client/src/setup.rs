@@ -7,7 +7,9 @@ mod sizing;
 
 use holdfast_proto::{v1, wire_to_fault};
 use holdfast_types::check::{DatabaseSize, Lack, MemberCheck, Need};
-use holdfast_types::{ByteCount, DEFAULT_POINT_BUDGET, ErrorCode, Fault, FollowCadence, count_of};
+use holdfast_types::{
+    BackupOptions, ByteCount, DEFAULT_POINT_BUDGET, ErrorCode, Fault, FollowCadence, count_of,
+};
 
 pub use self::alarms::Alarms;
 use self::bill::ServerBill;
@@ -237,7 +239,7 @@ impl Protection {
         api: &dyn ControlApi,
         proposed: Option<v1::RegisterSourceRequest>,
     ) -> Result<Review, Fault> {
-        let options = self.request("").options.unwrap_or_default().read()?;
+        let options: BackupOptions = v1::JobOptions::read(self.request("").options.as_ref())?;
         let request = v1::CheckSourceRequest {
             proposed,
             name: self.source.clone(),

@@ -12,6 +12,7 @@ pub(crate) mod empty_states;
 pub(crate) mod history;
 pub(crate) mod jobs;
 pub(crate) mod lag_chart;
+pub(crate) mod option_fields;
 pub(crate) mod promotion;
 pub(crate) mod restore_tests;
 pub(crate) mod schedules;

@@ -48,7 +48,7 @@ impl Apply<'_> {
         let is_scheduled = job.request.as_ref().is_some_and(RequestKey::is_of_a_run);
         let owner = job.owner.clone();
         let current = self.refresh_settings(job, backup);
-        let wanted = (current.job_options.recovery_point).map(|_| follow_spec(&current, hold));
+        let wanted = (current.options.recovery_point).map(|_| follow_spec(&current, hold));
 
         // A schedule's options decide. An occasional backup without the option changes nothing.
         let ends = |job: &&Job| match (job.follows(), &wanted) {
@@ -137,7 +137,7 @@ impl Apply<'_> {
                 .is_some_and(|record| record.has_log)
             && !fail_point::is_active("ignores-collected-log")
         {
-            spec.job_options.uses_log = true;
+            spec.uses_log = true;
         }
     }
 
@@ -247,10 +247,10 @@ fn follow_spec(backup: &BackupSpec, hold: HoldId) -> BackupSpec {
         hold: HoldUse::Chain(hold),
         ..backup.clone()
     };
-    spec.job_options.uses_log = false;
-    spec.job_options.compare = false;
-    spec.job_options.next_full = None;
-    spec.job_options.description.clear();
+    spec.uses_log = false;
+    spec.options.compare = false;
+    spec.next_full = None;
+    spec.options.description.clear();
     // Only a full writes the key info.
     if let Some(key) = &mut spec.encryption {
         key.info = Default::default();
@@ -261,10 +261,10 @@ fn follow_spec(backup: &BackupSpec, hold: HoldId) -> BackupSpec {
 /// Returns whether a follower must be replaced to obey a new specification.
 fn differs(ledger: &Ledger, old: &BackupSpec, new: &BackupSpec) -> bool {
     // Earlier releases ignore these options here, and all coordinators must decide alike.
-    let watches_differently = old.job_options.alert_rows != new.job_options.alert_rows
-        || old.job_options.globals != new.job_options.globals;
-    old.job_options.recovery_point != new.job_options.recovery_point
-        || old.job_options.point_budget != new.job_options.point_budget
+    let watches_differently = old.options.alert_rows != new.options.alert_rows
+        || old.options.globals != new.options.globals;
+    old.options.recovery_point != new.options.recovery_point
+        || old.options.point_budget != new.options.point_budget
         || old.execution_locality != new.execution_locality
         || old.history != new.history
         || (watches_differently && ledger.updates_followers())

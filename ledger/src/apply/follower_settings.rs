@@ -23,9 +23,9 @@ impl Apply<'_> {
         let Some((old, hold)) = job.follows() else {
             return;
         };
-        if after.job_options.recovery_point.is_none() {
+        if after.options.recovery_point.is_none() {
             // A follower that the schedule never asked for belongs to a manual backup.
-            if before.job_options.recovery_point.is_some() {
+            if before.options.recovery_point.is_some() {
                 let kind = old.kind;
                 self.end_follower(id, "its schedule no longer has a recovery point");
                 self.release_unfollowed(hold, kind);
@@ -56,7 +56,7 @@ impl Apply<'_> {
         match schedule.and_then(|id| self.ledger.schedule(id)) {
             Some(schedule)
                 if self.ledger.updates_followers()
-                    && backup.job_options.recovery_point.is_some()
+                    && backup.options.recovery_point.is_some()
                     && backup.collection == schedule.template.collection =>
             {
                 with_settings(backup, &schedule.template)
@@ -69,15 +69,15 @@ impl Apply<'_> {
 /// Copies the settings that may change within a chain, and that a follower uses for itself or for
 /// the incrementals that it starts.
 fn with_settings(spec: &BackupSpec, template: &BackupTemplate) -> BackupSpec {
-    let options = &template.job_options;
+    let options = &template.options;
     let mut spec = spec.clone();
     spec.history = template.history;
     spec.execution_locality = template.execution_locality.clone();
-    spec.job_options.recovery_point = options.recovery_point;
-    spec.job_options.point_budget = options.point_budget;
-    spec.job_options.alert_rows = options.alert_rows;
-    spec.job_options.strict = options.strict;
-    spec.job_options.give_up_after = options.give_up_after;
-    spec.job_options.split_tables = options.split_tables;
+    spec.options.recovery_point = options.recovery_point;
+    spec.options.point_budget = options.point_budget;
+    spec.options.alert_rows = options.alert_rows;
+    spec.options.strict = options.strict;
+    spec.options.give_up_after = options.give_up_after;
+    spec.options.split_tables = options.split_tables;
     spec
 }

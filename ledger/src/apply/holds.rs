@@ -113,7 +113,7 @@ impl Apply<'_> {
             })
             .collect();
         let can_follow = job.keeps_history();
-        if succeeded && !can_follow && spec.job_options.recovery_point.is_some() {
+        if succeeded && !can_follow && spec.options.recovery_point.is_some() {
             let text = "the log is not followed, because a member was backed up in snapshot mode";
             job.problem(None, text);
         }

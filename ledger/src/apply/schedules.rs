@@ -468,8 +468,8 @@ fn alter(
     if let Some(locality) = &change.execution_locality {
         template.execution_locality = locality.clone();
     }
-    if let Some(options) = &change.job_options {
-        template.job_options = options.clone();
+    if let Some(options) = &change.options {
+        template.options = options.clone();
     }
     record.template = Arc::new(template);
     if let Some(keys) = &change.keys {

@@ -73,13 +73,17 @@ impl Apply<'_> {
             .clone();
         let mut spec = spec.clone();
         self.note_log(&mut spec);
-        let options = spec.job_options();
-        let shortfalls = options.map(|options| options.shortfalls.clone());
         // Up to command level 5, a restore went on with shortfalls that nobody had accepted.
-        let are_accepted = options.is_some_and(|options| !options.accept.is_empty());
+        let (shortfalls, are_accepted) = match &spec {
+            JobSpec::Restore(spec) => (
+                spec.resolved.shortfalls.clone(),
+                !spec.options().accept.is_empty(),
+            ),
+            _ => (Vec::new(), false),
+        };
         self.insert_job(id, spec, request, hold, owner);
         if let Some(job) = self.existing_job(id) {
-            for text in shortfalls.iter().flatten() {
+            for text in &shortfalls {
                 if are_accepted {
                     job.note(None, text);
                 } else {

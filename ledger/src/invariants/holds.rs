@@ -22,7 +22,7 @@ fn check_followers(ledger: &Ledger, findings: &mut Violations) {
         if let JobSpec::Backup(spec) = job.spec.as_ref()
             && let Some(hold) = job.hold.and_then(|id| ledger.hold(id))
         {
-            let is_told = !hold.has_log || spec.job_options.uses_log;
+            let is_told = !hold.has_log || spec.uses_log;
             findings.expect(InvariantId::H4, is_told, || {
                 format!("job {} ignores the log of hold {}", job.id, hold.id)
             });

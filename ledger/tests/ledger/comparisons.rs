@@ -74,10 +74,10 @@ fn build_chain(level: u32) -> (World, LayerRecord) {
     world.done(Action::RaiseLevel { level });
     let base = back_up(&mut world, full("app", MEMBERS, 10), 10, false);
     let mut spec = incremental(&base, MEMBERS, 20);
-    spec.job_options.compare = level >= 3;
+    spec.options.compare = level >= 3;
     let mended = back_up(&mut world, spec, 20, true);
     let mut spec = incremental(&mended, MEMBERS, 30);
-    spec.job_options.next_full = (level >= 3).then(make_next_full);
+    spec.next_full = (level >= 3).then(make_next_full);
     let last = back_up(&mut world, spec, 30, false);
     (world, last)
 }

@@ -5,9 +5,9 @@ use holdfast_ledger::{
     TaskView,
 };
 use holdfast_types::{
-    AlertRule, BackupSpec, ByteCount, ControlVerb, DeletionBurst, ErrorCode, Fallback, Fault, Hlc,
-    HoldId, HoldUse, JobId, JobKind, JobOptions, JobSpec, JobState, LargeChange, LogGap, LogReport,
-    Millis, RequestKey, ScheduleChange, ScheduleId, TimeRequest, Timestamp,
+    AlertRule, BackupOptions, BackupSpec, ByteCount, ControlVerb, DeletionBurst, ErrorCode,
+    Fallback, Fault, Hlc, HoldId, HoldUse, JobId, JobKind, JobSpec, JobState, LargeChange, LogGap,
+    LogReport, Millis, RequestKey, ScheduleChange, ScheduleId, TimeRequest, Timestamp,
 };
 
 use crate::logged::{SOURCE, finish, full, on, run, world};
@@ -40,7 +40,7 @@ pub(crate) fn report(base: Hlc, end: u64, needs_layer: bool) -> ReportBody {
 }
 
 fn followed(mut spec: BackupSpec, seconds: u64) -> BackupSpec {
-    spec.job_options.recovery_point = Some(Millis(seconds * 1000));
+    spec.options.recovery_point = Some(Millis(seconds * 1000));
     spec
 }
 
@@ -152,8 +152,7 @@ pub(crate) fn point_commands() -> Vec<Command> {
     chain.world.accepted(&chain.tasks[0], body);
     let mut spec = specs::restore("app", &["eu"]);
     if let JobSpec::Restore(restore) = &mut spec {
-        restore.job_options.point_budget = Some(20);
-        restore.job_options.fallback = Some(Fallback {
+        restore.resolved.fallback = Some(Fallback {
             points: Vec::new(),
             recovery_point: Millis(10_000),
             request: TimeRequest::Latest,
@@ -253,8 +252,9 @@ fn a_gap_starts_one_incremental_that_reads_the_log() {
     assert_eq!(chain.world.ledger.jobs().count(), 3);
     let backup = chain.backup().expect("an incremental");
     let id = backup.id();
-    let options = backup.spec().job_options().expect("options");
-    assert!(options.uses_log && options.recovery_point.is_none());
+    let spec = backup.spec().as_backup().expect("a backup");
+    let options = &spec.options;
+    assert!(spec.uses_log && options.recovery_point.is_none());
     assert!(options.description.contains("public.orders"), "{options:?}");
 
     let layer = finish(&mut chain.world, id, [(40, 40); 4]);
@@ -326,7 +326,7 @@ fn incrementals_read_the_log_even_after_the_follower_was_cancelled() {
     let spec = on(&chain.layer, chain.hold, 35);
     let job = chain.world.submit(JobSpec::Backup(spec));
     let spec = chain.world.ledger.job(job).expect("the job").spec();
-    assert!(spec.job_options().is_some_and(|options| options.uses_log));
+    assert!(spec.as_backup().is_some_and(|spec| spec.uses_log));
     finish(&mut chain.world, job, [(40, 40); 4]);
     assert_eq!(chain.follower(), None);
 }
@@ -496,7 +496,7 @@ impl FollowedChain {
         chain.world.done(Action::RaiseLevel { level });
         let mut schedule = specs::schedule(SCHEDULE.0, Some(8), hlc(900).wall);
         schedule.template.source = SOURCE.parse().expect("a name");
-        schedule.template.job_options.recovery_point = Some(Millis(10_000));
+        schedule.template.options.recovery_point = Some(Millis(10_000));
         chain.world.done(Action::CreateSchedule {
             schedule: Box::new(schedule),
             if_not_exists: false,
@@ -504,29 +504,32 @@ impl FollowedChain {
         chain
     }
 
-    fn set_options(&mut self, options: JobOptions) {
+    fn set_options(&mut self, options: BackupOptions) {
         self.world.done(Action::AlterSchedule {
             schedule: SCHEDULE,
             change: Box::new(ScheduleChange {
-                job_options: Some(options),
+                options: Some(options),
                 ..ScheduleChange::default()
             }),
         });
     }
 
     /// Returns the options of the job that follows the chain now.
-    fn options(&self) -> Option<JobOptions> {
+    fn options(&self) -> Option<BackupOptions> {
         let job = self.world.ledger.follower(self.hold)?;
-        job.spec().job_options().cloned()
+        let JobSpec::Follow(spec) = job.spec().as_ref() else {
+            return None;
+        };
+        Some(spec.options.clone())
     }
 }
 
-fn alerting_options() -> JobOptions {
-    JobOptions {
+fn alerting_options() -> BackupOptions {
+    BackupOptions {
         recovery_point: Some(Millis(2000)),
         point_budget: Some(20),
         alert_rows: Some(AlertRule::Rows(500)),
-        ..JobOptions::default()
+        ..BackupOptions::default()
     }
 }
 
@@ -550,7 +553,7 @@ fn a_follower_gets_the_settings_of_its_schedule_and_keeps_its_progress() {
     let job = chain.world.ledger.job(chain.job).expect("the job");
     assert_eq!(job.settings_version(), 1, "a repetition restarts no task");
 
-    chain.set_options(JobOptions::default());
+    chain.set_options(BackupOptions::default());
     assert_eq!(chain.world.state(chain.job), JobState::Succeeded);
     let hold = chain.world.ledger.holds().next().expect("a hold");
     assert_eq!(hold.releasing, None, "incrementals go on");
@@ -558,7 +561,7 @@ fn a_follower_gets_the_settings_of_its_schedule_and_keeps_its_progress() {
 
 #[test]
 fn a_backup_that_ran_during_a_change_does_not_bring_the_old_settings_back() {
-    for options in [alerting_options(), JobOptions::default()] {
+    for options in [alerting_options(), BackupOptions::default()] {
         let mut chain = FollowedChain::scheduled(5);
         let spec = followed(on(&chain.layer, chain.hold, 35), 10);
         let mut action = chain.world.submission(JobSpec::Backup(spec));

@@ -194,8 +194,8 @@ impl Fuzz {
                 if b.is_multiple_of(4) {
                     spec.hold = HoldUse::StartChain;
                 }
-                spec.job_options.recovery_point = (b % 8 == 4).then_some(Millis(1000));
-                spec.job_options.give_up_after = match b % 8 {
+                spec.options.recovery_point = (b % 8 == 4).then_some(Millis(1000));
+                spec.options.give_up_after = match b % 8 {
                     1 | 5 => Some(Millis(20)),
                     6 => Some(Millis(0)),
                     _ => None,

@@ -2,8 +2,8 @@
 
 use holdfast_ledger::{Action, Job, Ledger, Outage, Outcome, ReportBody};
 use holdfast_types::{
-    BackupSpec, ControlVerb, ErrorCode, Fault, JobId, JobOptions, JobSpec, JobState, Millis, Party,
-    TaskId,
+    BackupOptions, BackupSpec, ControlVerb, ErrorCode, Fault, JobId, JobSpec, JobState, Millis,
+    Party, TaskId,
 };
 
 use crate::specs;
@@ -92,12 +92,12 @@ fn a_job_fails_when_somebody_was_away_for_longer_than_its_limit() {
 #[test]
 fn a_job_may_have_a_limit_of_its_own() {
     let mut world = limited_to(HOUR);
-    let job_options = JobOptions {
+    let options = BackupOptions {
         give_up_after: Some(Millis(0)),
-        ..JobOptions::default()
+        ..BackupOptions::default()
     };
     let id = world.submit(JobSpec::Backup(BackupSpec {
-        job_options,
+        options,
         ..specs::full("app", &["eu"], 10)
     }));
     world.done(Action::StartJob { job: id });

@@ -6,7 +6,8 @@ use holdfast_ledger::{
 };
 use holdfast_types::{
     Cadence, ControlVerb, ErrorCode, Fault, JobId, JobSpec, JobState, Millis, NoteKind, RequestKey,
-    RowCount, ScheduleId, ScheduleVerb, ScratchMark, TestSample, Timestamp,
+    RestoreJob, RestoreTest, RowCount, ScheduleId, ScheduleVerb, ScratchMark, TestSample,
+    Timestamp,
 };
 
 use crate::leader::work;
@@ -34,7 +35,15 @@ pub(crate) fn make_test(action: &mut Action, schedule: ScheduleId, due: Timestam
     if let Action::SubmitJob { spec, request, .. } = action
         && let JobSpec::Restore(spec) = spec.as_mut()
     {
-        spec.job_options.scratch = Some(ScratchMark::new(5));
+        let test = RestoreTest {
+            scratch: ScratchMark::new(5),
+            sample: None,
+            is_private: false,
+        };
+        spec.job = RestoreJob::Test {
+            test,
+            give_up_after: None,
+        };
         *request = Some(RequestKey::of_restore_test(schedule, due));
     }
 }
@@ -182,8 +191,9 @@ fn a_sample_is_recorded_by_its_kind_or_by_the_sentence_of_an_older_worker() {
         let mut action = submission(&mut world);
         if let Action::SubmitJob { spec, .. } = &mut action
             && let JobSpec::Restore(spec) = spec.as_mut()
+            && let RestoreJob::Test { test, .. } = &mut spec.job
         {
-            spec.job_options.sample = Some(TestSample {
+            test.sample = Some(TestSample {
                 limit: None,
                 turn: 3,
             });

@@ -1,13 +1,7 @@
 //! Sources and job specifications for the tests.
 
 use holdfast_ledger::LayerRecord;
-use holdfast_types::{
-    BackupMember, BackupSpec, BackupTemplate, Cadence, CollectionAccess, ConnectionRecord, Digest,
-    Exclusions, ExpireSpec, Globals, Hlc, HoldUse, JobOptions, JobSpec, LayerPath, Locality,
-    MemberRecord, NewSchedule, OnFailure, OnPrevious, Pairing, ParentLayer, RestoreMember,
-    RestoreOptions, RestoreSpec, ScheduleChange, ScheduleId, ScheduleKeys, SealedBytes, SourceKind,
-    SourceRecord, Target, Timestamp, UserRecord, VerifySpec,
-};
+use holdfast_types::{     BackupMember, BackupOptions, BackupSpec, BackupTemplate, Cadence, CollectionAccess,     ConnectionRecord, Digest, Exclusions, ExpireSpec, Hlc, HoldUse, JobSpec, LayerPath, Locality,     MemberRecord, NewSchedule, OnFailure, OnPrevious, Pairing, ParentLayer, RestoreMember, RestoreSpec, ScheduleChange, ScheduleId, ScheduleKeys, SealedBytes, SourceKind,     SourceRecord, Target, Timestamp, UserRecord, VerifySpec, };
 
 pub(crate) const COLLECTION: &str = "file:///backups";
 
@@ -62,7 +56,9 @@ pub(crate) fn full(source: &str, members: &[&str], second: u64) -> BackupSpec {
         hold: HoldUse::Job,
         part_size: 1 << 20,
         encryption: None,
-        job_options: Default::default(),
+        options: Default::default(),
+        uses_log: false,
+        next_full: None,
     }
 }
 
@@ -121,12 +117,12 @@ pub(crate) fn restore(source: &str, members: &[&str]) -> JobSpec {
         as_of: hlc(10).into(),
         renamed: Default::default(),
         tables: Default::default(),
-        options: RestoreOptions::default(),
         into_existing: false,
         execution_locality: Locality::default(),
         part_size: 1 << 20,
         encryption: None,
-        job_options: Default::default(),
+        job: Default::default(),
+        resolved: Default::default(),
     })
 }
 
@@ -152,8 +148,8 @@ pub(crate) fn expire(chains: &[&str]) -> JobSpec {
 }
 
 /// Returns options with a value for each one in the options fixture.
-pub(crate) fn options() -> JobOptions {
-    JobOptions {
+pub(crate) fn options() -> BackupOptions {
+    BackupOptions {
         strict: true,
         exclude: Exclusions {
             table_data: Vec::new(),
@@ -161,8 +157,8 @@ pub(crate) fn options() -> JobOptions {
             schemas: vec!["shop.audit".to_owned()],
             tables: vec!["tmp".to_owned()],
         },
-        globals: Globals::Without,
-        ..JobOptions::default()
+        globals: false,
+        ..BackupOptions::default()
     }
 }
 
@@ -179,7 +175,7 @@ pub(crate) fn schedule(full: u64, incremental: Option<u64>, next: Timestamp) -> 
             history: false,
             execution_locality: Locality::default(),
             keys: None,
-            job_options: Default::default(),
+            options: Default::default(),
         },
         full: ScheduleId(full),
         full_cadence: Cadence {

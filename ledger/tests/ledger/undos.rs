@@ -4,17 +4,18 @@ use holdfast_ledger::{Action, Command};
 use holdfast_types::changes::{ChangeKind, ChangeScope, RowFilter};
 use holdfast_types::customer::Customer;
 use holdfast_types::undo::{LaterChain, OnConflict, TransactionChoice, Undo, UndoPart};
-use holdfast_types::{ChainKey, Digest, JobSpec, KeyId, LayerPath, SealedBytes, Timestamp};
+use holdfast_types::{
+    ChainKey, Digest, JobSpec, KeyId, LayerPath, RestoreJob, SealedBytes, Timestamp,
+};
 
 use crate::specs::restore;
 use crate::world::World;
 
-fn make_undo(part: UndoPart) -> JobSpec {
+fn make_undo(part: UndoPart, customer: Customer) -> JobSpec {
     let JobSpec::Restore(mut spec) = restore("app", &["eu"]) else {
         unreachable!("it is a restore");
     };
-    let options = &mut spec.job_options;
-    options.undo = Some(Box::new(Undo {
+    let undo = Box::new(Undo {
         scope: ChangeScope {
             database: None,
             tables: vec!["orders".to_owned()],
@@ -28,10 +29,13 @@ fn make_undo(part: UndoPart) -> JobSpec {
         into_db: None,
         allows_other_database: true,
         part,
-        customer: Customer::default(),
-    }));
-    options.needs_new_worker = true;
-    options.later_chains = vec![LaterChain {
+        customer,
+    });
+    spec.job = RestoreJob::Undo {
+        undo,
+        accept: Vec::new(),
+    };
+    spec.resolved.later_chains = vec![LaterChain {
         layers: vec![(
             LayerPath::full("2026/01/02-030405.00"),
             Digest::of(b"a manifest"),
@@ -61,7 +65,7 @@ fn run_undos() -> World {
         UndoPart::Transactions(choice),
         UndoPart::DroppedColumns(vec!["note".to_owned()]),
     ] {
-        world.submit(make_undo(part));
+        world.submit(make_undo(part, Customer::default()));
         world.run_to_end();
     }
     world
@@ -85,15 +89,10 @@ fn the_keys_of_later_chains_are_forgotten_with_the_job() {
 pub(crate) fn customer_commands() -> Vec<Command> {
     let mut world = World::new();
     world.done(Action::RaiseLevel { level: 5 });
-    let mut spec = make_undo(UndoPart::Whole);
-    if let JobSpec::Restore(restore) = &mut spec {
-        let options = &mut restore.job_options;
-        options.customer = Customer {
-            rows: vec!["shops=7".to_owned()],
-            links: vec!["jobs=".to_owned()],
-        };
-        options.undo.as_mut().expect("an undo").customer = options.customer.clone();
-    }
-    world.submit(spec);
+    let customer = Customer {
+        rows: vec!["shops=7".to_owned()],
+        links: vec!["jobs=".to_owned()],
+    };
+    world.submit(make_undo(UndoPart::Whole, customer));
     world.log.into_iter().map(|(_, command)| command).collect()
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use holdfast_types::check::ScheduleScope;
 use holdfast_types::{
-    Fault, HoldId, JobOptions, LogEnd, MemberRecord, RestoreSpec, SourceKind, TableName, Target,
+    Fault, HoldId, LogEnd, MemberRecord, RestoreSpec, SourceKind, TableName, Target,
 };
 
 use super::{ChangeOrder, ExportOrder, LogCopyOrder, from_json, to_json};
@@ -113,7 +113,7 @@ impl From<&CheckOrder> for v1::CheckOrder {
                 ..wire
             },
             CheckWhat::Restore(spec, member) => Self {
-                restore: restore_to_wire(spec),
+                restore: to_json(spec),
                 restore_member: *member,
                 ..wire
             },
@@ -185,7 +185,7 @@ impl TryFrom<v1::CheckOrder> for CheckOrder {
                     target => CheckWhat::Missing(target),
                 },
                 (0, false) => {
-                    let spec = restore_from_wire(&wire.restore)?;
+                    let spec = from_json(&wire.restore, "check_order.restore")?;
                     if wire.definitions {
                         CheckWhat::Definitions(spec, wire.restore_member)
                     } else {
@@ -196,28 +196,6 @@ impl TryFrom<v1::CheckOrder> for CheckOrder {
             },
         })
     }
-}
-
-/// Encodes a specification, paired with its job options if it has any. A worker that does not know
-/// the options then rejects it.
-fn restore_to_wire(spec: &RestoreSpec) -> Bytes {
-    if spec.job_options.is_default() {
-        to_json(spec)
-    } else {
-        to_json(&(spec, &spec.job_options))
-    }
-}
-
-fn restore_from_wire(bytes: &[u8]) -> Result<Box<RestoreSpec>, Fault> {
-    let field = "check_order.restore";
-    if bytes.first() != Some(&b'[') {
-        return from_json(bytes, field);
-    }
-    let (spec, job_options): (RestoreSpec, JobOptions) = from_json(bytes, field)?;
-    Ok(Box::new(RestoreSpec {
-        job_options,
-        ..spec
-    }))
 }
 
 impl From<&CheckAnswer> for v1::CheckDone {
@@ -254,7 +232,7 @@ impl From<v1::CheckDone> for CheckAnswer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_types::Locality;
+    use holdfast_types::{Locality, Resolved, RestoreJob, RestoreOptions};
 
     fn restore() -> RestoreSpec {
         RestoreSpec {
@@ -268,12 +246,12 @@ mod tests {
             as_of: holdfast_types::Hlc::ZERO.into(),
             renamed: Default::default(),
             tables: Default::default(),
-            options: holdfast_types::RestoreOptions::default(),
             into_existing: false,
             execution_locality: Locality::default(),
             part_size: 1,
             encryption: None,
-            job_options: JobOptions::default(),
+            job: RestoreJob::default(),
+            resolved: Resolved::default(),
         }
     }
 
@@ -301,10 +279,10 @@ mod tests {
             CheckWhat::Restore(Box::new(restore()), 2),
             CheckWhat::Restore(
                 Box::new(RestoreSpec {
-                    job_options: JobOptions {
+                    job: RestoreJob::Restore(Box::new(RestoreOptions {
                         strict: true,
-                        ..JobOptions::default()
-                    },
+                        ..RestoreOptions::default()
+                    })),
                     ..restore()
                 }),
                 2,

@@ -328,7 +328,7 @@ impl LoggedSource for ModelClient {
     ) -> Result<Vec<LoggedRelation>, Fault> {
         self.server.gate().await?;
         let chain = RestoreLayers::read(self, restore, layer_reader).await?;
-        if restore.job_options.purpose().is_of_standby() {
+        if restore.purpose.is_of_standby() {
             return Ok(Vec::new());
         }
         let name = chain.database();
@@ -392,7 +392,7 @@ impl LoggedSource for ModelClient {
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<RowSum, Fault> {
-        if restore.job_options.purpose().is_of_standby() {
+        if restore.purpose.is_of_standby() {
             self.finish_standby(restore, layer_reader).await?;
         }
         self.server.gate().await?;

@@ -152,7 +152,7 @@ impl RestoreLayers {
         let time = point.as_ref().map(|point| point.time).or(ended_at);
         let requested = restore.as_of.and_then(|as_of| as_of.time());
         let is_recent = |time: &Timestamp| {
-            let fallback = restore.job_options.fallback.as_ref().zip(requested);
+            let fallback = restore.resolved.fallback.as_ref().zip(requested);
             fallback.is_some_and(|(fallback, requested)| {
                 requested.since(*time) <= fallback.recovery_point
             })

@@ -108,7 +108,7 @@ impl ModelClient {
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
         let old = self.change_standby(|standby| standby.position).await?;
-        let is_promoted = restore.job_options.promotion.is_some();
+        let is_promoted = restore.purpose.promotion().is_some();
         if old.is_promoted || !is_promoted && old.job >= restore.job {
             return Ok(());
         }

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use holdfast_types::{
-    CompletePoint, Fault, HoldId, JobOptions, LargeChange, OpenTransaction, RelationId, SegmentId,
-    Target, Timestamp,
+    BackupOptions, CompletePoint, Fault, HoldId, LargeChange, OpenTransaction, RelationId,
+    SegmentId, Target, Timestamp,
 };
 use std::fmt::Debug;
 use std::time::Duration;
@@ -26,7 +26,7 @@ pub struct LoggedFollow {
     /// The chain's target.
     pub target: Target,
     /// The options of the chain's backups.
-    pub job_options: JobOptions,
+    pub options: BackupOptions,
     /// The database's relation in the chain's layers.
     pub database: RelationId,
     /// The position from which changes are needed. The chain has all earlier ones.

@@ -33,7 +33,8 @@ pub use holdfast_types::check::{CheckFinding, CheckLevel, DatabaseSize, HoldStat
 pub use keys::{KeyLookup, TupleKey};
 pub use logged::{
     LayerReader, LayerWriter, LoadProgress, LoggedBackup, LoggedCompaction, LoggedRelation,
-    LoggedRestore, LoggedSource, NumberedRows, PLANNED_BYTES, TupleBlock, TupleWriter,
+    LoggedRestore, LoggedSource, NumberedRows, PLANNED_BYTES, RestorePurpose, TupleBlock,
+    TupleWriter,
 };
 pub use lost_commits::LostCommitSink;
 pub use notes::{Note, Notes};

@@ -16,10 +16,11 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use holdfast_types::check::ScheduleScope;
 use holdfast_types::standby::DatabaseIdentity;
+use holdfast_types::standby::{Promotion, Standby};
 use holdfast_types::{
-    ByteCount, DatabaseName, Fault, HoldId, JobId, JobOptions, KeyRange, LogEnd, LogRemainder,
-    Mismatch, Position, Relation, RelationId, RestoreOptions, RowCount, RowSum, SettledDatabase,
-    TableName, Target, Timestamp,
+    BackupOptions, ByteCount, DatabaseName, Fault, HoldId, JobId, KeyRange, LogEnd, LogRemainder,
+    Mismatch, Position, Relation, RelationId, Resolved, RestoreOptions, RestoreTest, RowCount,
+    RowSum, SettledDatabase, TableName, Target, Timestamp,
 };
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
@@ -73,7 +74,9 @@ pub struct LoggedBackup {
     /// The size at which a part is closed.
     pub part_size: ByteCount,
     /// Further options. An incremental has the same exclusions as its chain.
-    pub job_options: JobOptions,
+    pub options: BackupOptions,
+    /// Whether it is a chain's last incremental, which is compared with the next full.
+    pub has_next_full: bool,
     /// Collects notes for the user.
     pub notes: Notes,
     /// Receives the progress of the current phase.
@@ -334,6 +337,58 @@ impl Debug for dyn LayerReader {
     }
 }
 
+/// What a source does with the rows that it has loaded.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub enum RestorePurpose {
+    /// It publishes them.
+    #[default]
+    Restore,
+    /// It checks them, and never publishes them.
+    Test(RestoreTest),
+    /// It leaves their database unfinished, and keeps it current.
+    Standby(Standby),
+    /// It finishes such a database.
+    Promotion(Promotion),
+}
+
+impl RestorePurpose {
+    /// Returns the restore test, if this is one.
+    #[must_use]
+    pub fn test(&self) -> Option<RestoreTest> {
+        match self {
+            Self::Test(test) => Some(*test),
+            _ => None,
+        }
+    }
+
+    /// Returns the promotion, if this is one.
+    #[must_use]
+    pub fn promotion(&self) -> Option<Promotion> {
+        match self {
+            Self::Promotion(promotion) => Some(*promotion),
+            _ => None,
+        }
+    }
+
+    /// Returns whether this is a restore test.
+    #[must_use]
+    pub fn is_test(&self) -> bool {
+        self.test().is_some()
+    }
+
+    /// Returns whether this is a restore test on a private server.
+    #[must_use]
+    pub fn is_private(&self) -> bool {
+        self.test().is_some_and(|test| test.is_private)
+    }
+
+    /// Returns whether the job keeps or promotes a standby.
+    #[must_use]
+    pub fn is_of_standby(&self) -> bool {
+        matches!(self, Self::Standby(_) | Self::Promotion(_))
+    }
+}
+
 /// A restore onto one member.
 #[derive(Debug, Clone)]
 pub struct LoggedRestore {
@@ -351,10 +406,12 @@ pub struct LoggedRestore {
     /// Whether to restore individual tables into existing databases (`true`), or to create whole
     /// databases.
     pub into_existing: bool,
-    /// The remaining restore options.
+    /// What the loaded rows are for.
+    pub purpose: RestorePurpose,
+    /// What to restore, and how.
     pub options: RestoreOptions,
-    /// Further options.
-    pub job_options: JobOptions,
+    /// What the leader has found out about the state.
+    pub resolved: Resolved,
     /// The number of bytes to load between checkpoints.
     pub part_size: ByteCount,
     /// Collects notes for the user.

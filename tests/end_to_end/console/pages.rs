@@ -132,7 +132,7 @@ async fn the_form_and_its_statement_create_the_same_schedule() {
         ("full", &cadence),
         ("keep", "400d"),
         ("test", &cadence),
-        ("recovery_point", "10s"),
+        ("recovery-point", "10s"),
         ("history", "1"),
         ("existing", "1"),
     ];

@@ -115,15 +115,12 @@ async fn follow_member(
     member: u32,
     sequence: Arc<AtomicU32>,
 ) -> Result<(), Halt> {
-    let (HoldUse::Chain(hold), Some(period)) = (&spec.hold, spec.job_options.recovery_point) else {
+    let (HoldUse::Chain(hold), Some(period)) = (&spec.hold, spec.options.recovery_point) else {
         let message = "a follow job names no hold or no recovery point";
         return Err(Fault::internal(message).into());
     };
     let name = &context.member(member)?.name;
-    let percent = spec
-        .job_options
-        .point_budget
-        .unwrap_or(DEFAULT_POINT_BUDGET);
+    let percent = spec.options.point_budget.unwrap_or(DEFAULT_POINT_BUDGET);
     let follower = MemberFollower {
         context,
         spec,

@@ -197,7 +197,7 @@ impl JobLayers {
                     )));
                 };
                 // The collected log continues the newest layer.
-                let in_layers = spec.job_options.log_point.is_none().then_some(as_of);
+                let in_layers = spec.resolved.log_point.is_none().then_some(as_of);
                 Some(chain.resolve_restore(&spec.target, in_layers)?)
             }
         };
@@ -213,8 +213,8 @@ impl JobLayers {
             listings: Listings::default(),
             changed_rows: ChangedRowCache::default(),
             chain: OnceCell::new(),
-            log_point: restore.and_then(|spec| spec.job_options.log_point.clone()),
-            fallback: restore.and_then(|spec| spec.job_options.fallback.clone()),
+            log_point: restore.and_then(|spec| spec.resolved.log_point.clone()),
+            fallback: restore.and_then(|spec| spec.resolved.fallback.clone()),
         })
     }
 

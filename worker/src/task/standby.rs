@@ -187,11 +187,11 @@ pub(crate) async fn keep(
 fn describe_state(first: &LoggedRestore, time: Option<Timestamp>) -> LoggedRestore {
     let mut restore = first.clone();
     restore.as_of = time.map(|time| Hlc::at(time).into());
-    restore.job_options.log_point = None;
-    restore.job_options.fallback = Some(Fallback {
+    restore.resolved.log_point = None;
+    restore.resolved.fallback = Some(Fallback {
         points: Vec::new(),
         recovery_point: first
-            .job_options
+            .resolved
             .fallback
             .as_ref()
             .map_or(Millis(0), |fallback| fallback.recovery_point),

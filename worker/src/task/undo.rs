@@ -67,6 +67,7 @@ pub(crate) async fn run(
     context: &TaskContext,
     spec: &RestoreSpec,
     undo: &Undo,
+    accept: &[String],
     work: &Work,
 ) -> Result<(), Halt> {
     match work {
@@ -79,9 +80,8 @@ pub(crate) async fn run(
             let doing = format!("undoing the changes on member {}", member.name);
             let undoing = async {
                 let chains = layer_reader
-                    .with_later_chains(&context.shared, spec, &spec.job_options.later_chains)
+                    .with_later_chains(&context.shared, spec, &spec.resolved.later_chains)
                     .await?;
-                let accept = &spec.job_options.accept;
                 history
                     .undo(undo, accept, &chains, &restore.notes, &restore.steps)
                     .await

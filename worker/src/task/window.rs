@@ -57,7 +57,9 @@ mod tests {
             part_size: 1,
             hold: holdfast_types::HoldUse::Job,
             encryption: None,
-            job_options: holdfast_types::JobOptions::default(),
+            options: holdfast_types::BackupOptions::default(),
+            uses_log: false,
+            next_full: None,
         }
     }
 

@@ -2,11 +2,7 @@
 
 use holdfast_format::Layer;
 use holdfast_proto::{LeaseReportBody, Work};
-use holdfast_types::{
-    BackupSpec, ByteCount, Digest, ErrorCode, Findings, Hlc, JobId, JobSpec, LayerPath, Locality,
-    ParentLayer, PlannedSpan, RelationId, RestoreMember, RestoreOptions, RestoreSpec, RowSum,
-    SourceKind, TableName, Target, VerifySpec,
-};
+use holdfast_types::{     BackupSpec, ByteCount, Digest, ErrorCode, Findings, Hlc, JobId, JobSpec, LayerPath, Locality,     ParentLayer, PlannedSpan, RelationId, RestoreMember, RestoreSpec, RowSum,     SourceKind, TableName, Target, VerifySpec, };
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -98,12 +94,12 @@ pub(crate) fn restore(layers: &[(LayerPath, Digest)], as_of: Hlc) -> RestoreSpec
         as_of: as_of.into(),
         renamed: BTreeMap::from([("app".to_owned(), "copy".to_owned())]),
         tables: Default::default(),
-        options: RestoreOptions::default(),
         into_existing: false,
         execution_locality: Locality::default(),
         part_size: PART,
         encryption: None,
-        job_options: Default::default(),
+        job: Default::default(),
+        resolved: Default::default(),
     }
 }
 

@@ -165,7 +165,9 @@ pub(crate) fn backup(
         part_size: PART,
         hold: holdfast_types::HoldUse::Job,
         encryption: None,
-        job_options: Default::default(),
+        options: Default::default(),
+        uses_log: false,
+        next_full: None,
     }
 }
 

@@ -1,8 +1,9 @@
 //! The descriptions of jobs, in the form of their statements.
 
 use super::{JobSpec, RestoreSpec, VerifySpec};
-use crate::job_options::RestorePurpose;
+use crate::options::Options;
 use crate::position::AsOf;
+use crate::restore_spec::RestoreJob;
 use crate::undo::Undo;
 use crate::units::count_of;
 
@@ -25,7 +26,7 @@ impl JobSpec {
                 ];
                 let own = own.into_iter().filter(|(is_given, _)| *is_given);
                 let mut given: Vec<String> = own.map(|(_, name)| name.to_owned()).collect();
-                given.extend(spec.job_options.given());
+                given.extend(spec.options.given());
                 let options = if given.is_empty() {
                     String::new()
                 } else {
@@ -47,25 +48,27 @@ impl JobSpec {
                     spec.target, spec.source, spec.path, spec.collection
                 )
             }
-            Self::Restore(spec) => match spec.job_options.purpose() {
-                RestorePurpose::Restore => {
-                    format!("RESTORE {}{}", spec.describe_state(), spec.options())
+            Self::Restore(spec) => {
+                let state = spec.describe_state();
+                match &spec.job {
+                    RestoreJob::Restore(_) | RestoreJob::Refresh { .. } => {
+                        format!("RESTORE {state}{}", spec.describe_options())
+                    }
+                    RestoreJob::Test { .. } => format!("RESTORE TEST OF {state}"),
+                    RestoreJob::Undo { undo, .. } => spec.describe_undo(undo),
+                    RestoreJob::Standby { .. } => format!("STANDBY OF {state}"),
+                    RestoreJob::Promotion { .. } => {
+                        format!("PROMOTION OF {state}{}", spec.describe_options())
+                    }
                 }
-                // The user of a restore test chooses no options.
-                RestorePurpose::Test(_) => format!("RESTORE TEST OF {}", spec.describe_state()),
-                RestorePurpose::Undo(undo) => spec.describe_undo(undo),
-                RestorePurpose::Standby(_) => format!("STANDBY OF {}", spec.describe_state()),
-                RestorePurpose::Promotion(_) => {
-                    format!("PROMOTION OF {}{}", spec.describe_state(), spec.options())
-                }
-            },
+            }
             Self::Follow(spec) => format!(
                 "FOLLOW {} OF SOURCE {} INTO '{}' IN '{}' WITH {}",
                 spec.target,
                 spec.source,
                 spec.path,
                 spec.collection,
-                spec.job_options.given().join(", ")
+                spec.options.given().join(", ")
             ),
             Self::Copy(spec) => format!(
                 "COPY {} of {} FROM '{}' TO '{}'",
@@ -89,10 +92,9 @@ impl JobSpec {
 impl RestoreSpec {
     fn describe_state(&self) -> String {
         let full = self.layers.first().map(|(path, _)| path.full.as_str());
-        let place = if self.job_options.private_server {
-            "ON A PRIVATE SERVER FOR"
-        } else {
-            "INTO"
+        let place = match self.job {
+            RestoreJob::Test { test, .. } if test.is_private => "ON A PRIVATE SERVER FOR",
+            _ => "INTO",
         };
         format!(
             "{} FROM '{}' IN '{}' AS OF SYSTEM TIME '{}' {place} SOURCE {}",
@@ -119,9 +121,17 @@ impl RestoreSpec {
     }
 
     /// Formats the non-default options for the end of a description.
-    fn options(&self) -> String {
-        let given = self.options.given().into_iter().map(str::to_owned);
-        let given: Vec<String> = given.chain(self.job_options.given()).collect();
+    fn describe_options(&self) -> String {
+        let mut given = self.options().given();
+        if let RestoreJob::Refresh { refresh, .. } = &self.job {
+            given.push(format!(
+                "refresh = '{}'",
+                refresh.database.replace('\'', "''")
+            ));
+        }
+        if self.resolved.name_ending.is_some() {
+            given.push("new_name_if_exists".to_owned());
+        }
         if given.is_empty() {
             String::new()
         } else {

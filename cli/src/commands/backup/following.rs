@@ -37,7 +37,6 @@ pub(super) fn resolve_options(arguments: &mut BackupArgs) {
     let options = &mut arguments.options;
     if arguments.follow && options.parsed.recovery_point.is_none() {
         options.parsed.recovery_point = Some(RECOVERY_POINT);
-        options.wire = v1::JobOptions::of(options.parsed.values());
     }
     arguments.follow = options.parsed.recovery_point.is_some();
 }

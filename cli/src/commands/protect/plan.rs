@@ -2,8 +2,9 @@
 
 use holdfast_client::Cron;
 use holdfast_client::setup::{Alarms, Protection};
+use holdfast_client::v1;
 use holdfast_postgres_local::server_address::{ServerAddress, limit_to_database};
-use holdfast_types::{Age, Fault, SourceName};
+use holdfast_types::{Age, BackupOptions, Fault, SourceName};
 
 use super::limits::ServerLimits;
 use super::passphrase::KeyChoice;
@@ -101,7 +102,7 @@ fn read_protection(arguments: &ProtectArgs, name: &str) -> Result<Protection, Fa
         .clone_from(&arguments.prove_into);
     protection.restore_test_limit_mib = arguments.prove_limit_mib;
     protection.accept.clone_from(&arguments.accept);
-    protection.request("").options.unwrap_or_default().read()?;
+    v1::JobOptions::read::<BackupOptions>(protection.request("").options.as_ref())?;
     if let Some(cadence) = protection
         .restore_test
         .as_ref()

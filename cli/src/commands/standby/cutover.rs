@@ -11,7 +11,7 @@ use holdfast_postgres_local::cutover::{Cutover, CutoverOptions, MovedNames, Reco
 use holdfast_postgres_local::server_address::ServerAddress;
 use holdfast_postgres_local::traffic::{Route, Traffic, TrafficOptions};
 use holdfast_postgres_local::{Dsn, OpenServer};
-use holdfast_types::{ByteCount, Fault};
+use holdfast_types::{ByteCount, Fault, Options};
 
 use self::promotions::{Promotions, WITHOUT_CLUSTER};
 use self::run::CutoverRun;
@@ -94,7 +94,7 @@ pub(super) async fn run(
             restore.to = None;
         }
         if !arguments.accept.is_empty() {
-            restore.options.set("accept", &arguments.accept)?;
+            restore.options.parsed.set("accept", &arguments.accept)?;
         }
         let reading = Box::pin(read_invocation(context, restore)).await;
         let (invocation, _) = reading.map_err(|fault| explain_no_collection(fault, recovery))?;
@@ -177,12 +177,13 @@ async fn read_options(
             Err(fault) => return Err(fault.context("--login")),
         }
     }
+    let rights = typed.options.parsed.rights;
     Ok(CutoverOptions {
         pause: arguments.max_pause,
         compared: ByteCount(u64::from(arguments.compare_mib) << 20),
-        owners: !typed.no_owner,
-        grants: !typed.no_grants,
-        creates_roles: !typed.no_owner && !typed.skip_missing_roles,
+        owners: rights.owners,
+        grants: rights.grants,
+        creates_roles: rights.owners && !rights.skip_missing_roles,
         logins,
         keeps_clients: !arguments.pgbouncer.is_empty() || arguments.switch_command.is_some(),
         accepted: arguments.accept.clone(),

@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::server_address::MAINTENANCE;
-use holdfast_types::{AsOf, Fault, Globals, Timestamp};
+use holdfast_types::{AsOf, Fault, Timestamp};
 use std::collections::BTreeSet;
 use std::io::{BufRead, Write, stderr, stdin};
 
@@ -108,7 +108,7 @@ impl RestoreInvocation {
     ) -> Result<Self, Fault> {
         let target = &self.arguments.target;
         let databases = match (target.database.len(), target.table.len()) {
-            (0, 0) if self.arguments.options.parsed.globals == Globals::Only => Vec::new(),
+            (0, 0) if self.arguments.options.parsed.globals_only => Vec::new(),
             (0, 0) => self.choose(context, api, named).await?,
             (0, _) => {
                 self.complete_tables(context, api).await?;

@@ -1,7 +1,8 @@
 //! Describes a restore command, so that an unfinished job is resumed only for the same request.
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_types::{AsOf, Timestamp};
+use holdfast_types::{AsOf, Options, Timestamp};
+use std::mem::take;
 
 use super::{LATEST, RestoreInvocation};
 use crate::args::RestoreTime;
@@ -32,22 +33,25 @@ impl RestoreInvocation {
     /// Describes what the command asks for at this moment.
     pub(crate) async fn describe(&self, api: &dyn ControlApi, now: Timestamp) -> TypedRequest {
         let arguments = &self.arguments;
+        // Its digest is stored, and has these apart from the other options.
+        let mut others = arguments.options.parsed.clone();
+        let rights = take(&mut others.rights);
         let switches = [
-            arguments.schema_only,
-            arguments.verify_backup_table_data,
-            arguments.no_grants,
-            arguments.no_owner,
+            take(&mut others.schema_only),
+            take(&mut others.verify_data),
+            !rights.grants,
+            !rights.owners,
             arguments.fail_if_exists,
-            arguments.skip_missing_roles,
-            arguments.skip_missing_foreign_keys,
-            arguments.skip_missing_sequences,
-            arguments.skip_missing_sequence_owners,
+            rights.skip_missing_roles,
+            take(&mut others.skip_missing_foreign_keys),
+            take(&mut others.skip_missing_sequences),
+            take(&mut others.skip_missing_sequence_owners),
         ];
         let options = (
             self.name_objects(),
             &arguments.subdir,
             &arguments.only,
-            arguments.options.parsed.given(),
+            others.given(),
             switches,
         );
         let request = TypedRequest::of(&options);

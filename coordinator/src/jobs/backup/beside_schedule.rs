@@ -45,8 +45,8 @@ pub(super) async fn fit_to_schedule(
         parsed.target = template.target.clone();
         taken.push("objects");
     }
-    let own = &mut parsed.job_options;
-    let usual = &template.job_options;
+    let own = &mut parsed.options;
+    let usual = &template.options;
     let has_chain = !schedule.keeps_no_hold();
     let differs = has_own_keys || parsed.target != template.target || own.exclude != usual.exclude;
     let mut note = None;

@@ -4,10 +4,7 @@
 use holdfast_format::{Chain, Compaction, Manifest};
 use holdfast_keys::KeyRing;
 use holdfast_proto::v1;
-use holdfast_types::{
-    BackupMember, BackupSpec, ErrorCode, Fault, HoldUse, JobOptions, JobSpec, LayerPath, Locality,
-    RequestKey, incremental_subdir,
-};
+use holdfast_types::{     BackupMember, BackupOptions, BackupSpec, ErrorCode, Fault, HoldUse, JobSpec, LayerPath,     Locality, RequestKey, incremental_subdir, };
 
 use super::check_free;
 use crate::core::Core;
@@ -15,9 +12,7 @@ use crate::encryption::{open_by_any, read_ring};
 use crate::location::Collection;
 use crate::read_keys::list_lent_rings;
 use crate::submit::sources::identify;
-use crate::submit::{
-    catch_up, earlier_job, execution_locality, job_options, part_size, propose, request_key,
-};
+use crate::submit::{catch_up, earlier_job, execution_locality, part_size, propose, request_key};
 
 /// A parsed compaction request.
 struct CompactionRequest {
@@ -84,7 +79,7 @@ pub(crate) async fn submit_due_compaction(
 /// Refuses the fields that control how a source is read. They have no meaning for a compaction, and
 /// must not be silently ignored.
 fn check_fields(request: &v1::SubmitBackupRequest) -> Result<(), Fault> {
-    let options = job_options(request.options.clone())?;
+    let options: BackupOptions = v1::JobOptions::read(request.options.as_ref())?;
     let given = [
         ("a source", !request.source.is_empty()),
         (
@@ -94,7 +89,7 @@ fn check_fields(request: &v1::SubmitBackupRequest) -> Result<(), Fault> {
         ("AS OF", !request.as_of.is_empty()),
         ("revision_history", request.revision_history),
         ("start_chain", request.start_chain.is_some()),
-        ("further options", !options.is_default()),
+        ("further options", options != BackupOptions::default()),
     ];
     match given.iter().find(|(_, given)| *given) {
         None => Ok(()),
@@ -175,7 +170,9 @@ async fn submit(
         part_size: part_size(core),
         hold: HoldUse::Merge(chosen.layers),
         encryption: open.key,
-        job_options: JobOptions::default(),
+        options: BackupOptions::default(),
+        uses_log: false,
+        next_full: None,
     };
     let response = propose(core, JobSpec::Backup(spec), parsed.request, now).await?;
     Ok(Some(response))

@@ -43,7 +43,7 @@ async fn submit_due(core: &Core, seen: &mut BTreeMap<ScheduleId, JobId>) {
     let (setting, runs) = core.replica.read(|ledger| {
         let setting = ledger.settings().get(Setting::CompactAfter);
         let runs = ended_runs(ledger).filter(|run| seen.get(&run.record.id) != Some(&run.job));
-        let runs = runs.filter(|run| setting > 0 || run.record.template.job_options.compact);
+        let runs = runs.filter(|run| setting > 0 || run.record.template.options.compact);
         (setting, runs.collect::<Vec<_>>())
     });
     let min_layers = match setting {

@@ -249,8 +249,8 @@ async fn layer_of(core: &Core, term: &Arc<LeaderTerm>, job: JobId) -> Result<(),
                 let manifest = manifest_of(cluster, job, spec, parent.as_ref());
                 LayerToCommit {
                     destination: JobDestination::of(spec),
-                    scope: describe_scope(&core.config.cluster_key, &manifest, &spec.job_options),
-                    exclusions: spec.job_options.exclude.clone(),
+                    scope: describe_scope(&core.config.cluster_key, &manifest, &spec.options),
+                    exclusions: spec.options.exclude.clone(),
                     manifest,
                 }
             })

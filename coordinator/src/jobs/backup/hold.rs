@@ -26,7 +26,7 @@ pub(super) fn hold_of(
                 _ => None,
             }
         });
-        return Ok(match (followed, parsed.job_options.recovery_point) {
+        return Ok(match (followed, parsed.options.recovery_point) {
             (Some(hold), _) => HoldUse::Chain(hold),
             (None, Some(_)) => HoldUse::StartChain,
             (None, None) => HoldUse::Job,

@@ -10,8 +10,8 @@ use holdfast_format::{
 use holdfast_ledger::Job;
 use holdfast_node::ClusterKey;
 use holdfast_types::{
-    BackupSpec, ClusterId, DatabaseName, Fault, KeyRange, Lsn, MemberName, ParentLayer, Position,
-    PositionKind, Relation, SourceKind, Target, Window,
+    BackupSpec, ClusterId, DatabaseName, Fault, KeyRange, Lsn, MemberName, Options, ParentLayer,
+    Position, PositionKind, Relation, SourceKind, Target, Window,
 };
 use std::collections::BTreeSet;
 
@@ -133,7 +133,7 @@ pub(crate) fn manifest_of(
             })
             .collect(),
         tiers: spec.access.tiers(),
-        options: spec.job_options.recorded(),
+        options: spec.options.recorded(),
     }
 }
 

@@ -50,7 +50,7 @@ pub(super) async fn keep_current(
     let interval = schedule
         .record
         .template
-        .job_options
+        .options
         .recovery_point
         .map_or(USUAL_INTERVAL, Duration::from);
     // Nothing tells how far an earlier leader had got.

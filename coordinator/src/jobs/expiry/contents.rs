@@ -7,8 +7,7 @@ use holdfast_collection::{CollectionStore, LayerScope, ScopeItem, is_damage};
 use holdfast_format::{Chain, Manifest};
 use holdfast_node::ClusterKey;
 use holdfast_types::{
-    DatabaseSummary, Digest, Fault, Globals, JobOptions, LayerPath, MemberName, TableName,
-    printable,
+    BackupOptions, DatabaseSummary, Digest, Fault, LayerPath, MemberName, TableName, printable,
 };
 use std::collections::BTreeSet;
 
@@ -16,7 +15,7 @@ use std::collections::BTreeSet;
 pub(crate) fn describe_scope(
     key: &ClusterKey,
     manifest: &Manifest,
-    options: &JobOptions,
+    options: &BackupOptions,
 ) -> LayerScope {
     // The salt is the same for a whole lineage, and no encrypted chain shows it.
     let salt = if manifest.source.is_of_server() {
@@ -57,7 +56,7 @@ pub(crate) fn describe_scope(
             .map(|pattern| format!("the {kind} that match {pattern}"));
         scope.exclusions.extend(texts.map(item));
     }
-    if options.globals == Globals::Without {
+    if !options.globals {
         let globals = "the roles and tablespaces".to_owned();
         scope.exclusions.push(item(globals));
     }
@@ -116,7 +115,7 @@ impl ChainContents {
         let chain = unless_damaged(store.load_chain_if_readable(full).await)?;
         let mut scopes = Vec::new();
         if let Some(chain) = &chain {
-            let options = JobOptions::default();
+            let options = BackupOptions::default();
             let manifests = chain.layers().map(|layer| &layer.manifest);
             scopes.extend(manifests.map(|manifest| describe_scope(key, manifest, &options)));
         } else if let Some(recorded) = &recorded {

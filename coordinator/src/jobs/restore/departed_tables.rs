@@ -29,7 +29,7 @@ pub(super) fn find_departed_tables(
     if !is_inside(plan.at, newest) {
         return Ok(Vec::new());
     }
-    let exclude = parsed.job_options.exclude.read()?;
+    let exclude = parsed.options.exclude.read()?;
     let restored: BTreeSet<&TableName> = plan
         .members
         .iter()

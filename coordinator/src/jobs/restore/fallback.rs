@@ -47,7 +47,7 @@ pub(super) async fn find_fallback(
         wants_newest_point: parsed.as_of == Some(AsOf::Latest)
             && !is_of_tables
             && !found.is_last_state()
-            && !parsed.job_options.strict,
+            && !parsed.options.strict,
     };
     let searches: Vec<_> = log_point
         .segments

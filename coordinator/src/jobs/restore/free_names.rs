@@ -85,7 +85,7 @@ pub(super) async fn free_names(
             "tables with these names already exist: all restored tables get the suffix {ending}"
         ),
     };
-    spec.job_options.name_ending = Some(ending);
+    spec.resolved.name_ending = Some(ending);
     Some(note)
 }
 
@@ -126,7 +126,7 @@ fn new_names(
     let Target::Tables(tables) = newest.narrow(member, &spec.target) else {
         return Vec::new();
     };
-    let tables = tables.iter().chain(&spec.job_options.later_tables);
+    let tables = tables.iter().chain(&spec.resolved.later_tables);
     let tables = tables.filter(|table| !exclude.covers(table));
     tables.map(|table| spec.new_name(table)).collect()
 }

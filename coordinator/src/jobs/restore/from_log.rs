@@ -66,7 +66,7 @@ async fn list(
         Some(member) => vec![member],
         None => chosen_members(&parsed.members),
     };
-    let exclude = parsed.job_options.exclude.read()?;
+    let exclude = parsed.options.exclude.read()?;
     let is_restored =
         |database: &str| parsed.target.has_database(database) && !exclude.has_database(database);
     let is_wanted = |member: &MemberName, database: Option<&str>| {

@@ -2,17 +2,14 @@
 
 use holdfast_collection::BackupId;
 use holdfast_proto::v1;
-use holdfast_types::{
-    AsOf, Fault, Globals, JobKind, JobOptions, Locality, PointName, RequestKey, RestoreOptions,
-    SourceKind, SourceName, Target, TimeRequest,
-};
+use holdfast_types::{     AsOf, Fault, Locality, Options, PointName, RequestKey, RestoreOptions,     SourceKind, SourceName, Target, TimeRequest, };
 
 use super::members::{MemberMapping, read_choices};
 use super::names::NewNames;
 use crate::location::Collection;
 use crate::read_keys::ReadKeys;
 use crate::submit::target::read_target;
-use crate::submit::{execution_locality, job_options, own_key};
+use crate::submit::{execution_locality, own_key};
 
 /// What the state of a request is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +50,6 @@ pub(super) struct RestoreRequest {
     /// Whether the rows go to the caller, and not into a source.
     pub(super) is_export: bool,
     pub(super) options: RestoreOptions,
-    pub(super) job_options: JobOptions,
     pub(super) members: Vec<MemberMapping>,
     pub(super) execution_locality: Locality,
     pub(super) keys: ReadKeys,
@@ -96,7 +92,7 @@ pub(super) fn read(
     collection: Collection,
 ) -> Result<RestoreRequest, Fault> {
     let point: Option<PointName> = request.as_of.parse().ok();
-    let job_options = job_options(request.options)?;
+    let options = request.read_options()?;
     let mut parsed = RestoreRequest {
         request: own_key(&request.request_key)?,
         collection,
@@ -118,34 +114,18 @@ pub(super) fn read(
         },
         name_clock: request.new_name_if_exists.then_some(request.utc_offset),
         expected_name: non_empty(request.expected_name),
-        last_state: !job_options.strict,
+        last_state: !options.strict,
         state_use: StateUse::Result,
         commits_are_collected: request.commits_are_collected,
         reads_log: true,
         is_export: false,
-        options: RestoreOptions {
-            schema_only: request.schema_only,
-            verify_data: request.verify_backup_table_data,
-            skip_missing_foreign_keys: request.skip_missing_foreign_keys,
-            skip_missing_sequences: request.skip_missing_sequences,
-            skip_missing_sequence_owners: request.skip_missing_sequence_owners,
-            grants: request.grants.unwrap_or(true),
-            owners: request.owners.unwrap_or(true),
-            skip_missing_roles: request.skip_missing_roles,
-        },
-        job_options,
+        options,
         members: read_choices(&request.members)?,
         execution_locality: execution_locality(&request.execution_locality)?,
         keys: ReadKeys::parse(request.encryption)?,
     };
     if parsed.time_request() == TimeRequest::Latest && !parsed.names_chain() {
         parsed.as_of = Some(AsOf::Latest);
-    }
-    if parsed.job_options.globals == Globals::Only && parsed.target != Target::Source {
-        return Err(
-            Fault::invalid("cannot use \"globals_only\" with databases or tables")
-                .hint("leave one of them out"),
-        );
     }
     parsed.names.check(&parsed.target)?;
     check_options(&parsed)?;
@@ -156,18 +136,31 @@ pub(super) fn read(
 fn check_options(parsed: &RestoreRequest) -> Result<(), Fault> {
     let options = &parsed.options;
     let is_of_tables = matches!(parsed.target, Target::Tables(_));
-    parsed.job_options.customer.check()?;
-    let has_customer = !parsed.job_options.customer.is_empty();
-    let has_mask = parsed.job_options.mask.is_some();
-    let has_first_tables = !parsed.job_options.first_tables.is_empty();
+    options.customer.check()?;
+    let has_customer = !options.customer.is_empty();
+    let has_mask = options.mask.is_some();
+    let has_first_tables = !options.first_tables.is_empty();
+    let mut given = options.values().into_iter();
+    if let Some((option, _)) = given.find(|(option, _)| option.needs_tables && !is_of_tables) {
+        let message = format!(
+            "cannot use \"{}\" with whole databases: it is for tables",
+            option.name
+        );
+        return Err(Fault::invalid(message).hint("leave the option out, or name tables"));
+    }
     let refused = [
         (
-            has_mask && (has_first_tables || !parsed.job_options.condition.is_empty()),
+            options.globals_only && (!options.globals || parsed.target != Target::Source),
+            "cannot use \"globals_only\" with databases, tables or globals = false",
+            "leave one of them out",
+        ),
+        (
+            has_mask && (has_first_tables || !options.condition.is_empty()),
             "cannot use \"mask\" with \"where\" or first tables",
             "leave one of them out; --for selects the rows of a masked copy",
         ),
         (
-            !parsed.job_options.run_sql.is_empty() && (is_of_tables || has_first_tables),
+            !options.run_sql.is_empty() && (is_of_tables || has_first_tables),
             "cannot use \"run_sql\" with named tables or first tables: it runs before a whole database takes its name",
             "leave one of them out",
         ),
@@ -177,34 +170,27 @@ fn check_options(parsed: &RestoreRequest) -> Result<(), Fault> {
             "name the database, and exclude the tables that you do not want",
         ),
         (
-            has_customer
-                && (options.schema_only
-                    || has_first_tables
-                    || parsed.job_options.globals == Globals::Only),
+            has_customer && (options.schema_only || has_first_tables || options.globals_only),
             "cannot use \"for\" with schema_only, globals_only or first tables",
             "leave one of them out",
         ),
         (
-            has_customer && parsed.job_options.replace && !has_mask,
+            has_customer && options.replace && !has_mask,
             "cannot use \"for\" with \"replace\": that would drop the rows of all other customers",
             "bring a customer back in place with `holdfast undo --for`, or restore into a new database",
         ),
         (
-            !parsed.job_options.condition.is_empty() && (!is_of_tables || options.schema_only),
+            !options.condition.is_empty() && (!is_of_tables || options.schema_only),
             "cannot use \"where\" without the rows of named tables",
             "name the tables whose rows it selects, and leave out schema_only",
         ),
         (
-            !parsed.job_options.first_tables.is_empty()
-                && (is_of_tables
-                    || options.schema_only
-                    || parsed.job_options.globals == Globals::Only),
+            has_first_tables && (is_of_tables || options.schema_only || options.globals_only),
             "cannot use \"first_tables\" without the rows of whole databases",
             "leave the option out, or restore databases with their rows",
         ),
         (
-            parsed.job_options.replace
-                && (is_of_tables || !parsed.job_options.first_tables.is_empty()),
+            options.replace && (is_of_tables || has_first_tables),
             "cannot use \"replace\" with tables or first tables: only a whole, complete database replaces another",
             "leave one of them out",
         ),
@@ -212,16 +198,6 @@ fn check_options(parsed: &RestoreRequest) -> Result<(), Fault> {
             options.verify_data && !options.schema_only,
             "cannot use \"verify_backup_table_data\" without \"schema_only\"",
             "a restore that loads the rows verifies them anyway",
-        ),
-        (
-            options.skip_missing_sequences && !is_of_tables,
-            "cannot use \"skip_missing_sequences\" with whole databases: all of their sequences are restored",
-            "leave the option out, or name tables",
-        ),
-        (
-            options.skip_missing_sequence_owners && !is_of_tables,
-            "cannot use \"skip_missing_sequence_owners\" with whole databases: all of their sequences are restored",
-            "leave the option out, or name tables",
         ),
         (
             parsed.name_clock.is_some() && !is_of_tables,
@@ -244,15 +220,7 @@ pub(super) fn check_kind(parsed: &RestoreRequest, kind: SourceKind) -> Result<()
         )
         .hint("verify the backup instead, which reads all of it and writes nothing"));
     }
-    parsed.job_options.check(JobKind::Restore, kind)?;
-    let given = parsed.options.given();
-    if let (Some(option), false) = (given.first(), kind.descriptor().has_definitions) {
-        return Err(Fault::unsupported(format!(
-                "cannot use \"{option}\" with a source of kind {kind}: it has no foreign keys, sequences or privileges"
-            ),
-        )
-        .hint("leave the option out"));
-    }
+    parsed.options.check_source(kind)?;
     parsed.names.check_kind(kind)
 }
 

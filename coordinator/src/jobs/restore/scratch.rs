@@ -2,18 +2,14 @@
 
 use holdfast_format::RestorePlan;
 use holdfast_proto::v1;
-use holdfast_types::mask::Refresh;
-use holdfast_types::{
-    AsOf, BackupTemplate, ExclusionPatterns, Fault, Hlc, JobSpec, RequestKey, RestoreSpec,
-    ScheduleId, ScratchMark, SourceName, Target, TestSample,
-};
+use holdfast_types::{     AsOf, BackupTemplate, ExclusionPatterns, Fault, Hlc, JobSpec, Refresh, RequestKey, RestoreJob,     RestoreSpec, RestoreTest, ScheduleId, ScratchMark, SourceName, TestSample, };
 use std::collections::BTreeSet;
 
 use super::fallback::find_fallback;
 use super::members::check_missing;
 use super::read_chain::find_chain;
 use super::request::{RestoreRequest, read};
-use super::{newest_layer, resolve_in};
+use super::{draw_mask_secret, newest_layer, resolve_in};
 use crate::core::Core;
 use crate::location::Collection;
 use crate::read_keys::ReadKeys;
@@ -63,10 +59,9 @@ pub(crate) async fn submit_scratch_restore(
     // Without the exact end, a lost manifest would let the test pass on an older backup.
     parsed.as_of = Some(AsOf::Exact(test.end));
     parsed.reads_log = false;
-    parsed.job_options.give_up_after = template.job_options.give_up_after;
-    let refresh = &template.job_options.refresh;
+    let refresh = &template.options.refresh;
     if !refresh.is_empty() {
-        make_refresh(&mut parsed, refresh, (&template.source, test.into))?;
+        name_refreshed_database(&mut parsed, refresh, (&template.source, test.into))?;
     }
     let now = core.env.clock.now();
     let found = find_chain(core, &parsed, now).await?;
@@ -75,35 +70,41 @@ pub(crate) async fn submit_scratch_restore(
     check_missing(newest, &parsed.target, &[], &ExclusionPatterns::default())?;
     let databases = databases_of(&plan);
     // A gap in the log must not fail the test, so the test restores the last complete state.
-    let log_point = match template.job_options.recovery_point {
+    let log_point = match template.options.recovery_point {
         Some(_) => found.log_after(&parsed, test.end).await?,
         None => None,
     };
     let fallback = find_fallback(&parsed, &found, (newest, plan.at), log_point.as_ref());
     let fallback = Box::pin(fallback).await?;
     let mut spec = resolve_in(core, &parsed, &found.chain, plan, found.encryption)?;
-    spec.job_options.log_point = log_point;
-    spec.job_options.fallback = fallback;
+    spec.resolved.log_point = log_point;
+    spec.resolved.fallback = fallback;
+    let give_up_after = template.options.give_up_after;
     if refresh.is_empty() {
-        spec.job_options.sample = test.sample;
-        spec.job_options.private_server = test.is_private;
-        make_scratch(
-            &mut spec,
-            databases,
-            ScratchMark::new(core.env.entropy.next_u64()),
-        );
+        let scratch = ScratchMark::new(core.env.entropy.next_u64());
+        name_scratch_databases(&mut spec, databases, scratch);
+        let test = RestoreTest {
+            scratch,
+            sample: test.sample,
+            is_private: test.is_private,
+        };
+        spec.job = RestoreJob::Test {
+            test,
+            give_up_after,
+        };
     } else {
-        spec.job_options
-            .refresh
-            .database
-            .clone_from(&refresh.database);
+        spec.resolved.mask_secret = Some(draw_mask_secret(core));
+        spec.job = RestoreJob::Refresh {
+            refresh: refresh.clone(),
+            give_up_after,
+        };
     }
     propose(core, JobSpec::Restore(spec), Some(test.request), now).await?;
     Ok(())
 }
 
-/// Turns the request of a restore test into one that replaces a database with a masked copy.
-fn make_refresh(
+/// Gives a request the name of the database that a refresh replaces.
+fn name_refreshed_database(
     parsed: &mut RestoreRequest,
     refresh: &Refresh,
     (source, into): (&SourceName, &SourceName),
@@ -113,13 +114,7 @@ fn make_refresh(
         return Err(Fault::precondition(message).hint("name one with --prove-into"));
     }
     parsed.names.database = Some(refresh.database.clone());
-    parsed.names.check(&parsed.target)?;
-    // The other server keeps its own logins.
-    parsed.options.skip_missing_roles = true;
-    let options = &mut parsed.job_options;
-    options.replace = true;
-    options.run_sql.clone_from(&refresh.sql);
-    options.set("mask", std::slice::from_ref(&refresh.mask))
+    parsed.names.check(&parsed.target)
 }
 
 fn databases_of(plan: &RestorePlan) -> BTreeSet<String> {
@@ -129,18 +124,10 @@ fn databases_of(plan: &RestorePlan) -> BTreeSet<String> {
         .collect()
 }
 
-/// Turns an ordinary restore into that of a restore test.
-fn make_scratch(spec: &mut RestoreSpec, databases: BTreeSet<String>, mark: ScratchMark) {
-    spec.job_options.scratch = Some(mark);
+/// Leads a restore into the scratch databases of a test.
+fn name_scratch_databases(spec: &mut RestoreSpec, databases: BTreeSet<String>, mark: ScratchMark) {
     // A backup of tables gets scratch databases too.
     spec.into_existing = false;
-    if spec.kind.descriptor().has_definitions {
-        // The test creates no roles, and a backup of tables lacks the tables that they refer to.
-        let is_of_tables = matches!(spec.target, Target::Tables(_));
-        spec.options.skip_missing_roles = true;
-        spec.options.skip_missing_foreign_keys = is_of_tables;
-        spec.options.skip_missing_sequence_owners = is_of_tables;
-    }
     // A log-based source names its hidden databases itself. In any other, an unpublished database
     // already takes its name.
     if !spec.kind.is_logged() {

@@ -112,7 +112,7 @@ fn describe_job(
             duration: restore.duration,
             chain: restore.chain,
             backup_end: restore.end,
-            with_log: spec.job_options.log_point.is_some(),
+            with_log: spec.resolved.log_point.is_some(),
             of_copy: schedule.is_some_and(|schedule| is_of_copy(job, schedule)),
             rows: restore.rows,
             bytes: restore.bytes,

@@ -1,8 +1,7 @@
 //! Checks the options with which a schedule's restore test refreshes a masked copy.
 
 use holdfast_ledger::{RestoreTestChange, RestoreTestRecord};
-use holdfast_types::mask::Refresh;
-use holdfast_types::{BackupTemplate, Fault, Target};
+use holdfast_types::{BackupTemplate, Fault, Refresh, Target};
 
 use crate::access::call;
 

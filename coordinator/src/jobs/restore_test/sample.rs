@@ -13,7 +13,7 @@ pub(super) fn choose_sample(
     template: &BackupTemplate,
     is_private: bool,
 ) -> Option<TestSample> {
-    let limit_mib = template.job_options.prove_limit_mib;
+    let limit_mib = template.options.prove_limit_mib;
     if is_private {
         return Some(TestSample::for_private_server(limit_mib, test.next_turn()));
     }

@@ -167,9 +167,7 @@ impl StalledJob {
                 .map(|restored| format!("{}={}", restored.from, restored.member.name))
                 .collect(),
             execution_locality: spec.execution_locality.to_string(),
-            grants: Some(spec.options.grants),
-            owners: Some(spec.options.owners),
-            skip_missing_roles: spec.options.skip_missing_roles,
+            options: v1::JobOptions::of(&spec.options().rights),
             encryption: self.options.keys.as_ref().map(open).transpose()?,
             ..v1::SubmitRestoreRequest::default()
         })

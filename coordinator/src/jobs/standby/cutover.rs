@@ -6,7 +6,7 @@ use holdfast_ledger::Ledger;
 use holdfast_proto::v1;
 use holdfast_types::check::{MemberCheck, Need};
 use holdfast_types::standby::BACKUPS;
-use holdfast_types::{Fault, JobId, JobSpec, JobState, RestoreSpec, SourceName};
+use holdfast_types::{Fault, JobId, JobSpec, JobState, RestoreJob, RestoreSpec, SourceName};
 use std::time::Duration;
 
 use super::handover::Handover;
@@ -143,8 +143,9 @@ fn find_promotion(ledger: &Ledger, into: &SourceName, name: &str) -> Option<(Res
         let JobSpec::Restore(spec) = job.spec().as_ref() else {
             return None;
         };
-        let is_meant =
-            spec.job_options.promotion.is_some() && spec.source == *into && find_name(spec) == name;
+        let is_meant = matches!(spec.job, RestoreJob::Promotion { .. })
+            && spec.source == *into
+            && find_name(spec) == name;
         is_meant.then_some((spec, job.state()))
     });
     let last =

@@ -135,7 +135,7 @@ impl Handover {
     /// Returns whether a schedule follows the log, and so keeps a replication slot.
     pub(super) fn is_followed(&self) -> bool {
         let mut schedules = self.schedules.iter();
-        schedules.any(|schedule| schedule.template.job_options.recovery_point.is_some())
+        schedules.any(|schedule| schedule.template.options.recovery_point.is_some())
     }
 
     /// Checks the new server as `protect` would.
@@ -149,7 +149,7 @@ impl Handover {
             databases: vec![find_name(promotion).to_owned()],
             is_followed: self.is_followed(),
             has_publication: (self.schedules.iter())
-                .any(|schedule| schedule.template.job_options.publication),
+                .any(|schedule| schedule.template.options.publication),
         });
         let (_, outcome) = ask_member(core, &leader.term, promotion.kind, &self.member, what).await;
         from_json(&outcome?.report, "the check of the new server")

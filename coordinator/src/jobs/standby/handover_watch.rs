@@ -87,7 +87,7 @@ async fn hand_over(core: &Core, promotion: &RestoreSpec) -> Result<(), Fault> {
 
 /// Counts in the databases that earlier promotions have taken from the same server to the same one.
 async fn plan(core: &Core, promotion: &RestoreSpec) -> Result<Handover, Fault> {
-    let own = promotion.job_options.old_server.as_deref();
+    let own = promotion.resolved.old_server.as_deref();
     let mut moved: Vec<String> = core.replica.read(|ledger| {
         let earlier = ledger
             .jobs()
@@ -109,7 +109,7 @@ fn read_promotion(job: &Job) -> Option<(&RestoreSpec, &OldServer)> {
     let JobSpec::Restore(spec) = job.spec().as_ref() else {
         return None;
     };
-    let old = spec.job_options.old_server.as_deref()?;
+    let old = spec.resolved.old_server.as_deref()?;
     (job.state() == JobState::Succeeded).then_some((spec, old))
 }
 

@@ -1,7 +1,7 @@
 //! Writes the commands that protect a moved database as its old one was protected.
 
 use holdfast_proto::v1;
-use holdfast_types::{JobOption, MovedDatabase, ScheduledLayer};
+use holdfast_types::{BackupOptions, MovedDatabase, Options, ScheduledLayer, ValueKind};
 
 use super::Health;
 use crate::setup::Protection;
@@ -224,19 +224,21 @@ fn add_differences(
         .as_ref()
         .map_or(&[][..], |options| &options.given);
     let has = |options: &[v1::JobOption], name| options.iter().any(|option| option.name == name);
-    for known in JobOption::ALL {
+    for known in BackupOptions::list() {
         let old = list_options(full)
             .iter()
             .find(|option| option.name == known.name);
         match (old, has(given, known.name)) {
             // `protect` only sets the recovery point, and switches.
             (Some(_), true) | (None, false) => {}
-            (None, true) => words.add(known.flag, false),
-            (Some(_), false) if known.is_document() => words.add(known.flag, known.value_name()),
-            (Some(option), false) if option.values.is_empty() => words.add(known.flag, true),
+            (None, true) => words.add(&known.flag(), false),
+            (Some(_), false) if known.kind == ValueKind::Document => {
+                words.add(&known.flag(), known.value_name)
+            }
+            (Some(option), false) if option.values.is_empty() => words.add(&known.flag(), true),
             (Some(option), false) => {
                 for value in &option.values {
-                    words.add(known.flag, value);
+                    words.add(&known.flag(), value);
                 }
             }
         }

@@ -1,5 +1,6 @@
 //! The button and the dialog that promote a standby.
 
+use crate::components::option_fields::write_field;
 use holdfast_client::standbys::has_vanished;
 use holdfast_client::v1;
 use holdfast_types::Role;
@@ -37,7 +38,7 @@ pub(super) fn render_action(cx: &Context, job: &v1::Job, standby: &v1::Standby) 
                     (ui::field("Accept", "The names that a refused promotion has given, separated by commas.", html! {
                         input name="accept" autocomplete="off" spellcheck="false";
                     }))
-                    (standby_options::render_options([standby.no_owner, standby.no_grants, standby.skip_missing_roles]))
+                    (standby_options::render_options(|option| write_field(option, &standby.rights())))
                 }
             }
         }

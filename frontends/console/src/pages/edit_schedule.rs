@@ -3,10 +3,11 @@
 
 use axum::extract::Path;
 use holdfast_client::{describe_delay, v1};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{BackupOptions, ErrorCode, Fault};
 use maud::{Html, html};
 use std::collections::BTreeMap;
 
+use crate::components::option_fields::{list_offered, read_field, render_field, write_field};
 use crate::components::schedules::may_change;
 use crate::components::shortfalls;
 use crate::context::Context;
@@ -15,10 +16,8 @@ use crate::lookup::{fetch_pair, parse_id};
 use crate::reply::{self, Reply};
 use crate::ui;
 
-const RECOVERY_POINT: &str = "recovery_point";
-
 /// The value of each field.
-type Values = BTreeMap<&'static str, String>;
+type Values = BTreeMap<String, String>;
 
 fn read_values(pair: &[v1::Schedule], full: &v1::Schedule) -> Values {
     let calendar = full.keep_calendar.unwrap_or_default();
@@ -29,12 +28,10 @@ fn read_values(pair: &[v1::Schedule], full: &v1::Schedule) -> Values {
             .unwrap_or_default()
     };
     let flag = |is_set: bool| if is_set { "1" } else { "" }.to_owned();
-    let options = full
-        .options
-        .iter()
-        .flat_map(|options| &options.given)
-        .filter(|option| option.name == RECOVERY_POINT);
-    Values::from([
+    let options: BackupOptions = v1::JobOptions::read(full.options.as_ref()).unwrap_or_default();
+    let of_options = list_offered::<BackupOptions>()
+        .map(|option| (option.flag(), write_field(&option, &options)));
+    let own = [
         ("label", full.label.clone()),
         ("recurring", pair.first().unwrap_or(full).recurrence.clone()),
         (
@@ -46,10 +43,6 @@ fn read_values(pair: &[v1::Schedule], full: &v1::Schedule) -> Values {
             },
         ),
         ("zone", full.time_zone.clone()),
-        (
-            RECOVERY_POINT,
-            options.map(|option| option.values.concat()).collect(),
-        ),
         ("history", flag(full.revision_history)),
         ("on_failure", full.on_execution_failure.clone()),
         ("keep", full.keep.clone()),
@@ -59,7 +52,11 @@ fn read_values(pair: &[v1::Schedule], full: &v1::Schedule) -> Values {
         ("monthly", count(calendar.monthly)),
         ("yearly", count(calendar.yearly)),
         ("shed", flag(calendar.shed == Some(true))),
-    ])
+    ];
+    own.into_iter()
+        .map(|(name, value)| (name.to_owned(), value))
+        .chain(of_options)
+        .collect()
 }
 
 pub(super) async fn show_form(cx: Context, Path(id): Path<String>) -> Reply {
@@ -102,10 +99,8 @@ fn read_request(cx: &Context, schedule: u64) -> Result<v1::AlterScheduleRequest,
         yearly: count("yearly")?,
         shed: flag("shed"),
     };
-    let option = |value| v1::JobOption {
-        name: RECOVERY_POINT.to_owned(),
-        values: vec![value],
-    };
+    let options =
+        list_offered::<BackupOptions>().filter(|option| changed(&option.flag()).is_some());
     let copy_to = if cx.flag("stop_copy") {
         Some(String::new())
     } else {
@@ -126,9 +121,7 @@ fn read_request(cx: &Context, schedule: u64) -> Result<v1::AlterScheduleRequest,
         into: changed("into"),
         revision_history: flag("history"),
         on_execution_failure: changed("on_failure"),
-        options: changed(RECOVERY_POINT).map(|interval| v1::JobOptions {
-            given: vec![option(interval)],
-        }),
+        options: v1::JobOptions::of_texts(options.map(|option| read_field(cx, &option))),
         keep: changed("keep"),
         accept: shortfalls::read_accepted(cx),
         keep_fulls: count("fulls")?,
@@ -154,7 +147,7 @@ async fn render(cx: &Context, id: &str, error: Option<&Fault>) -> Reply {
     let mut typed = Values::new();
     for (name, value) in &mut was {
         typed.insert(
-            name,
+            name.clone(),
             if error.is_some() {
                 cx.param(name).to_owned()
             } else {
@@ -203,7 +196,7 @@ fn controls(values: &Values, full: &v1::Schedule) -> Html {
                     (field("Take a full", "The other runs are incremental.", "full", "Every time"))
                 }
                 div.fields {
-                    (field("Recovery point", "A time such as 10s.", RECOVERY_POINT, "None: backups only"))
+                    @for option in list_offered::<BackupOptions>() { (render_field(&option, value(&option.flag()))) }
                     (ui::field("After a failure", "", ui::select("on_failure", value("on_failure"), failures)))
                 }
                 (ui::checkbox("history", "Keep revision history", !value("history").is_empty()))

@@ -3,10 +3,11 @@
 mod storage_estimate;
 
 use holdfast_client::{Cron, quote_name, quote_text, v1};
-use holdfast_types::{ErrorCode, Fault, Role};
+use holdfast_types::{BackupOptions, ErrorCode, Fault, Options, Role};
 use maud::{Html, html};
 
 use crate::backup_access::without_secrets;
+use crate::components::option_fields::{list_offered, read_filled, render_field};
 use crate::components::{restore_tests, shortfalls};
 use crate::context::Context;
 use crate::layout::NavigationEntry;
@@ -17,8 +18,6 @@ use crate::ui;
 const PREVIEWED_RUNS: usize = 5;
 /// The cadence of fulls if there are no incrementals.
 const ALWAYS: &str = "ALWAYS";
-/// The name of the option, and of its field.
-const RECOVERY_POINT: &str = "recovery_point";
 /// The values that the form starts with.
 const DEFAULTS: [(&str, &str); 3] = [
     ("recurring", "@hourly"),
@@ -98,12 +97,7 @@ fn request(cx: &Context, source: &str) -> v1::CreateScheduleRequest {
         accept: shortfalls::read_accepted(cx),
         restore_test,
         restore_test_into,
-        options: cx.flag(RECOVERY_POINT).then(|| v1::JobOptions {
-            given: vec![v1::JobOption {
-                name: RECOVERY_POINT.to_owned(),
-                values: vec![text(RECOVERY_POINT)],
-            }],
-        }),
+        options: v1::JobOptions::of_texts(read_filled(cx, list_offered::<BackupOptions>())),
         ..v1::CreateScheduleRequest::default()
     }
 }
@@ -155,10 +149,9 @@ fn statement(request: &v1::CreateScheduleRequest, encryption: &str) -> String {
             &format!("accept = ({})", accepted.join(", ")),
         ),
     ];
-    let options = request.options.iter().flat_map(|options| &options.given);
-    let recovery_point: String = options.flat_map(|option| option.values.clone()).collect();
+    let given = request.options.iter().flat_map(|options| &options.given);
+    let given = given.map(|own| Some(BackupOptions::find(&own.name)?.write_sql(&own.values)));
     let schedule_options = [
-        setting(RECOVERY_POINT, &recovery_point),
         setting("first_run", &request.first_run),
         setting("keep", &request.keep),
         setting("restore_test", &request.restore_test),
@@ -183,7 +176,10 @@ fn statement(request: &v1::CreateScheduleRequest, encryption: &str) -> String {
         } else {
             ":'collection'".to_owned()
         },
-        clause("\n  WITH", backup_options.into_iter().flatten().collect()),
+        clause(
+            "\n  WITH",
+            backup_options.into_iter().chain(given).flatten().collect()
+        ),
         quote_text(&request.recurring),
         match request.full_backup.as_str() {
             ALWAYS => ALWAYS.to_owned(),
@@ -305,11 +301,7 @@ fn controls(
             ))
         }
         datalist id="cadences" { @for cadence in CADENCES { option value=(cadence) {} } }
-        (ui::field(
-            "Recovery point",
-            "A time such as 10s. Each commit is stored within it, also between backups.",
-            input(RECOVERY_POINT, "None: backups only", None),
-        ))
+        @for option in list_offered::<BackupOptions>() { (render_field(&option, cx.param(&option.flag()))) }
         @if cx.may_somewhere(Role::Admin) {
             (ui::field(
                 "Keep backups for",

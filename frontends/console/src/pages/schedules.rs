@@ -2,7 +2,7 @@
 
 use axum::extract::Path;
 use holdfast_client::{describe_copy, describe_retention, has_recovery_point, v1};
-use holdfast_types::{Role, ScheduledLayer, Timestamp};
+use holdfast_types::{BackupOptions, Options, Role, ScheduledLayer, Timestamp};
 use maud::{Html, html};
 
 use crate::components::schedules::{describe_target, in_words, may_change, run_action};
@@ -272,11 +272,7 @@ fn settings(cx: &Context, full: &v1::Schedule) -> Html {
             @for uri in &keys.kms { div { (uri) } }
         } @else { "None" }
     };
-    let options = full
-        .options
-        .clone()
-        .unwrap_or_default()
-        .read()
+    let options = v1::JobOptions::read::<BackupOptions>(full.options.as_ref())
         .unwrap_or_default()
         .values();
     ui::facts([

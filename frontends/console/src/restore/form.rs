@@ -1,14 +1,14 @@
 //! The controls of the restore form. The script fills the regions between them.
 
 use holdfast_client::v1;
-use holdfast_types::{Role, SourceKind};
+use holdfast_types::{RestoreOptions, Role, SourceKind};
 use maud::{Html, html};
 
 use super::contents::LAST_BACKUP;
-use super::request::SWITCHES;
 use super::timeline::RANGES;
 use crate::components::change_links;
 use crate::components::customer_fields::{render_links_field, render_row_field};
+use crate::components::option_fields::{list_offered, render_field};
 use crate::context::Context;
 use crate::ui::{self, hidden};
 
@@ -188,9 +188,9 @@ fn how(cx: &Context, source: &v1::Source, sources: &[v1::Source]) -> Html {
                             (render_links_field(cx))
                         }
                         div {
-                            @for switch in &SWITCHES {
-                                @let scope = if switch.is_for_tables { "table" } else { "table database source" };
-                                div data-for=(scope) { (ui::checkbox(switch.flag, switch.label, false)) }
+                            @for option in list_offered::<RestoreOptions>() {
+                                @let scope = if option.needs_tables { "table" } else { "table database source" };
+                                div data-for=(scope) { (render_field(&option, "")) }
                             }
                         }
                     }

@@ -1,71 +1,18 @@
 //! Builds a restore request from the form, and spells it as SQL and as a command.
 
 use holdfast_client::{quote_name, quote_text, v1};
-use holdfast_types::{AsOf, Fault, JobOption, JobOptions};
+use holdfast_types::{AsOf, Fault, Options, RestoreOptions, ValueKind};
 
 use super::backups::typed_stores;
 use super::objects::RestorableObject;
 use crate::backup_access::{first_and_others, keys, without_secrets};
 use crate::components::customer_fields::read_customer;
+use crate::components::option_fields::{list_offered, read_filled};
 use crate::components::shortfalls::read_accepted;
 use crate::context::Context;
 use crate::ui;
 
 type Request = v1::SubmitRestoreRequest;
-
-/// An option that gets a refused restore through.
-pub(super) struct Switch {
-    /// The flag of the command, and the name of the checkbox.
-    pub(super) flag: &'static str,
-    pub(super) label: &'static str,
-    pub(super) is_for_tables: bool,
-    sql: &'static str,
-    set: fn(&mut Request),
-    is_set: fn(&Request) -> bool,
-}
-
-pub(super) static SWITCHES: [Switch; 5] = [
-    Switch {
-        flag: "--skip-missing-foreign-keys",
-        label: "Skip foreign keys to missing tables",
-        is_for_tables: false,
-        sql: "skip_missing_foreign_keys",
-        set: |request| request.skip_missing_foreign_keys = true,
-        is_set: |request| request.skip_missing_foreign_keys,
-    },
-    Switch {
-        flag: "--skip-missing-sequences",
-        label: "Skip defaults that use missing sequences",
-        is_for_tables: true,
-        sql: "skip_missing_sequences",
-        set: |request| request.skip_missing_sequences = true,
-        is_set: |request| request.skip_missing_sequences,
-    },
-    Switch {
-        flag: "--skip-missing-sequence-owners",
-        label: "Restore sequences without their missing owners",
-        is_for_tables: true,
-        sql: "skip_missing_sequence_owners",
-        set: |request| request.skip_missing_sequence_owners = true,
-        is_set: |request| request.skip_missing_sequence_owners,
-    },
-    Switch {
-        flag: "--skip-missing-roles",
-        label: "Give objects of missing roles to the restoring role",
-        is_for_tables: false,
-        sql: "skip_missing_roles",
-        set: |request| request.skip_missing_roles = true,
-        is_set: |request| request.skip_missing_roles,
-    },
-    Switch {
-        flag: "--no-owner",
-        label: "Give all objects to the restoring role",
-        is_for_tables: false,
-        sql: "owners = false",
-        set: |request| request.owners = Some(false),
-        is_set: |request| request.owners == Some(false),
-    },
-];
 
 /// Reads the form of a source's page. A database gets no new name here.
 pub(super) fn read(cx: &Context, source: &str) -> Result<(RestorableObject, Request), Fault> {
@@ -123,26 +70,16 @@ pub(super) fn read(cx: &Context, source: &str) -> Result<(RestorableObject, Requ
         given.extend([("for", customer.rows), ("links", customer.links)]);
     }
     given.retain(|(_, values)| !values.is_empty());
-    let known = given
-        .into_iter()
-        .filter_map(|(name, values)| Some((JobOption::named(name)?, values)));
-    request.options = v1::JobOptions::of(known);
-    for switch in SWITCHES
-        .iter()
-        .filter(|switch| cx.flag(switch.flag) && (is_table || !switch.is_for_tables))
-    {
-        (switch.set)(&mut request);
-    }
+    let offered =
+        list_offered::<RestoreOptions>().filter(|option| is_table || !option.needs_tables);
+    given.extend(read_filled(cx, offered));
+    request.options = v1::JobOptions::of_texts(given);
     Ok((object, request))
 }
 
 /// Returns the request's options. They are none if one is malformed, which the dry run reports.
-pub(super) fn read_options(request: &Request) -> JobOptions {
-    request
-        .options
-        .as_ref()
-        .and_then(|options| options.read().ok())
-        .unwrap_or_default()
+pub(super) fn read_options(request: &Request) -> RestoreOptions {
+    request.read_options().unwrap_or_default()
 }
 
 fn stores(request: &Request) -> impl Iterator<Item = &str> {
@@ -199,7 +136,6 @@ pub(super) fn sql(object: &RestorableObject, request: &Request) -> String {
         options.push("new_name_if_exists".to_owned());
     }
     options.extend(read_options(request).given());
-    options.extend(switches(request).map(|switch| switch.sql.to_owned()));
     let options = if options.is_empty() {
         String::new()
     } else {
@@ -235,22 +171,17 @@ pub(super) fn command(object: &RestorableObject, request: &Request) -> String {
             .iter()
             .map(|member| ("--only", member.as_str())),
     );
-    let JobOptions {
-        customer, accept, ..
-    } = read_options(request);
-    values.extend(accept.iter().map(|name| ("--accept", name.as_str())));
-    values.extend(customer.rows.iter().map(|rows| ("--for", rows.as_str())));
-    values.extend(customer.links.iter().map(|link| ("--link", link.as_str())));
     let mut words = vec!["restore".to_owned()];
     for (flag, value) in values.into_iter().filter(|(_, value)| !value.is_empty()) {
-        // Apart from its flag, such a value would be taken for another flag.
-        if value.starts_with('-') {
-            words.push(format!("{flag}={value}"))
-        } else {
-            words.extend([flag.to_owned(), value.to_owned()])
+        words.extend(write_flag(flag, value));
+    }
+    for (option, values) in read_options(request).values() {
+        let flag = format!("--{}", option.flag());
+        match option.kind {
+            ValueKind::Bool { .. } => words.push(flag),
+            _ => words.extend(values.iter().flat_map(|value| write_flag(&flag, value))),
         }
     }
-    words.extend(switches(request).map(|switch| switch.flag.to_owned()));
     if let Some(keys) = &request.encryption {
         match keys.schedule {
             0 if keys.kms.is_empty() => words.push("--passphrase".to_owned()),
@@ -261,10 +192,13 @@ pub(super) fn command(object: &RestorableObject, request: &Request) -> String {
     ui::command(words.iter().map(String::as_str))
 }
 
-fn switches(request: &Request) -> impl Iterator<Item = &'static Switch> {
-    SWITCHES
-        .iter()
-        .filter(move |switch| (switch.is_set)(request))
+fn write_flag(flag: &str, value: &str) -> Vec<String> {
+    // Apart from its flag, such a value would be taken for another flag.
+    if value.starts_with('-') {
+        vec![format!("{flag}={value}")]
+    } else {
+        vec![flag.to_owned(), value.to_owned()]
+    }
 }
 
 #[cfg(test)]

@@ -152,7 +152,7 @@ fn render_form(cx: &Context, sources: &[v1::Source], destinations: &[&v1::Source
                     summary { "More options" }
                     div.stack {
                         (ui::field("Member", "If a source has several: NAME or NAME=MEMBER.", input("member", "")))
-                        (standby_options::render_options(standby_options::read_switches(cx)))
+                        (standby_options::render_options(|option| cx.param(&option.flag()).to_owned()))
                     }
                 }
                 div.actions { button.button.primary { "Add the standby" } }

@@ -5,7 +5,7 @@ use holdfast_client::standbys::name_member;
 use holdfast_client::v1;
 use holdfast_types::changes::TransactionSide;
 use holdfast_types::standby::OLD_OPEN;
-use holdfast_types::{AsOf, Fault, JobOptions, PointName};
+use holdfast_types::{AsOf, Fault, PointName};
 
 use super::request;
 use crate::components::standbys::find_collection;
@@ -32,31 +32,29 @@ pub(super) async fn promote(cx: Context, Path(id): Path<String>) -> Reply {
         "" => Vec::new(),
         member => vec![format!("{}={member}", standby.origin_member)],
     };
+    let restore = request::build(&cx, stores, &standby.origin, &standby.database).await?;
+    let mut options = restore.read_options()?;
+    options.accept = read_accepted(&cx);
     let request = v1::SubmitRestoreRequest {
         request_key: cx.param("request_key").to_owned(),
         as_of: read_time(&cx)?,
         into_source: job.source.clone(),
         members,
-        options: read_accepted(&cx)?,
-        ..request::build(&cx, stores, &standby.origin, &standby.database).await?
+        options: v1::JobOptions::of(&options),
+        ..restore
     };
     let promotion = cx.api.promote_standby(request).await?.job;
     Ok(cx.redirect(&format!("/jobs/{promotion}"), "The promotion has started."))
 }
 
 /// Reads the shortfalls in spite of which the promotion goes on.
-fn read_accepted(cx: &Context) -> Result<Option<v1::JobOptions>, Fault> {
+fn read_accepted(cx: &Context) -> Vec<String> {
     let typed = cx.param("accept").split(',').map(str::trim);
     let names = typed.chain(cx.flag(OLD_OPEN).then_some(OLD_OPEN));
-    let names: Vec<String> = names
+    names
         .filter(|name| !name.is_empty())
         .map(str::to_owned)
-        .collect();
-    let mut options = JobOptions::default();
-    if !names.is_empty() {
-        options.set("accept", &names)?;
-    }
-    Ok(v1::JobOptions::of(options.values()))
+        .collect()
 }
 
 /// Reads a time in the reader's zone, a side of a transaction or a point's name, as `--as-of` does.

@@ -1,10 +1,10 @@
 //! Builds the restore request with which a standby is added or promoted.
 
 use holdfast_client::v1;
-use holdfast_types::{Fault, Role};
+use holdfast_types::{Fault, Rights, Role};
 
 use crate::backup_access::{first_and_others, keys};
-use crate::components::standby_options::read_switches;
+use crate::components::option_fields::{list_offered, read_filled};
 use crate::context::Context;
 
 /// Builds the restore of a database from these stores, unless the form names another. The caller adds the
@@ -30,7 +30,6 @@ pub(super) async fn build(
     if let Some(keys) = &mut encryption {
         keys.if_needed = keys.schedule != 0;
     }
-    let [no_owner, no_grants, skip_missing_roles] = read_switches(cx);
     Ok(v1::SubmitRestoreRequest {
         from,
         more_from,
@@ -40,9 +39,7 @@ pub(super) async fn build(
         }),
         new_db_name: if new_name == database { "" } else { new_name }.to_owned(),
         encryption,
-        owners: Some(!no_owner),
-        grants: Some(!no_grants),
-        skip_missing_roles,
+        options: v1::JobOptions::of_texts(read_filled(cx, list_offered::<Rights>())),
         ..v1::SubmitRestoreRequest::default()
     })
 }

@@ -2,7 +2,7 @@
 
 use holdfast_client::v1;
 use holdfast_types::changes::TransactionSide;
-use holdfast_types::{AsOf, JobOption, PointName};
+use holdfast_types::{AsOf, PointName};
 
 use super::Execution;
 use crate::error::{SqlError, state};
@@ -96,13 +96,13 @@ impl Execution<'_> {
     }
 
     /// The job options that a statement gives, if any.
-    pub(super) fn job_options(
+    pub(super) fn job_options<T: holdfast_types::Options>(
         &self,
         options: &Options,
     ) -> Result<Option<v1::JobOptions>, SqlError> {
         let mut given = Vec::new();
         for (spec, value) in options.iter() {
-            let Some(option) = JobOption::named(spec.name) else {
+            let Some(option) = T::find(spec.name) else {
                 continue;
             };
             let values = match value {
@@ -116,11 +116,11 @@ impl Execution<'_> {
                     vec![value.unwrap_or(true).to_string()]
                 }
             };
-            given.push((option, values));
+            given.push((option.name, values));
         }
-        let message = v1::JobOptions::of(given);
+        let message = v1::JobOptions::of_texts(given);
         // EXPLAIN sends no request, and must refuse illegal values too.
-        message.as_ref().map(v1::JobOptions::read).transpose()?;
+        v1::JobOptions::read::<T>(message.as_ref())?;
         Ok(message)
     }
 

@@ -1,9 +1,10 @@
 //! SHOW BACKUPS, SHOW BACKUP and ALTER BACKUP.
 
 use holdfast_client::{point_row, v1, window_rows};
-use holdfast_types::{JobOption, Timestamp, printable};
+use holdfast_types::{ Timestamp, printable};
 use std::collections::BTreeMap;
 
+use super::columns::list_recorded_options;
 use super::contents::{ChainDefinitions, ExtraColumns, contents};
 use super::{Execution, StatementResult};
 use crate::error::{SqlError, state};
@@ -242,7 +243,7 @@ impl Execution<'_> {
 
 /// One value for each option that layers record, as `columns::recorded` names them.
 pub(super) fn recorded_values(options: &BTreeMap<String, String>) -> impl Iterator<Item = Value> {
-    JobOption::recorded().map(|option| {
+    list_recorded_options().map(|option| {
         options
             .get(option.name)
             .cloned()

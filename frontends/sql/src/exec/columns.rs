@@ -1,6 +1,6 @@
 //! The result columns of statements. They use CockroachDB's names and types where those exist.
 
-use holdfast_types::JobOption;
+use holdfast_types::{BackupOptions, JobOption, Options as _};
 
 use super::contents::ExtraColumns;
 use super::session::SqlSession;
@@ -430,7 +430,13 @@ fn columns_of_backup(show: &ShowBackup) -> Vec<ResultColumn> {
 
 /// One column for each option that layers record.
 fn recorded() -> impl Iterator<Item = (&'static str, ColumnType)> {
-    JobOption::recorded().map(|option| (option.name, Text))
+    list_recorded_options().map(|option| (option.name, Text))
+}
+
+pub(super) fn list_recorded_options() -> impl Iterator<Item = JobOption> {
+    BackupOptions::list()
+        .into_iter()
+        .filter(|option| option.is_recorded)
 }
 
 /// Returns the columns of a query. `with` contains the names in scope.

@@ -1,6 +1,7 @@
 //! The options after WITH SCHEDULE OPTIONS.
 
 use holdfast_client::v1;
+use holdfast_types::BackupOptions;
 
 use super::Execution;
 use super::retention_options::{NAMES, RetentionOptions};
@@ -136,7 +137,7 @@ impl ScheduleOptions {
             name: RECOVERY_POINT.to_owned(),
             values: vec![value],
         });
-        options.read()?;
+        options.apply_to(BackupOptions::default())?;
         Ok(())
     }
 }

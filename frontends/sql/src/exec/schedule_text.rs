@@ -1,7 +1,8 @@
 //! Prints a schedule as SQL: the statement that it runs, and the statement that would create it.
 
 use holdfast_client::v1;
-use holdfast_types::{ScheduledLayer, ValueKind};
+use holdfast_types::Options as _;
+use holdfast_types::{BackupOptions, ScheduledLayer, ValueKind};
 
 use super::retention_options::RetentionOptions;
 use crate::syntax::ast::{
@@ -115,14 +116,12 @@ fn options_of(schedule: &v1::Schedule, is_detached: bool) -> Options {
         let locality = Str::Literal(schedule.execution_locality.clone());
         options.set("execution locality", OptionValue::Text(locality));
     }
-    let own = schedule.options.as_ref().and_then(|own| own.read().ok());
+    let own = v1::JobOptions::read::<BackupOptions>(schedule.options.as_ref());
     for (option, values) in own.unwrap_or_default().values() {
-        let value = match option.kind() {
+        let value = match option.kind {
             ValueKind::Bool { default } => OptionValue::Bool(Truth::Value(!default)),
-            ValueKind::Patterns => {
-                OptionValue::Texts(values.into_iter().map(Str::Literal).collect())
-            }
-            ValueKind::Duration | ValueKind::Text => {
+            ValueKind::Texts => OptionValue::Texts(values.into_iter().map(Str::Literal).collect()),
+            ValueKind::Duration | ValueKind::Text | ValueKind::Document => {
                 OptionValue::Text(Str::Literal(values.concat()))
             }
         };

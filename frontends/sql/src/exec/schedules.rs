@@ -3,7 +3,8 @@
 
 use holdfast_client::v1::delayed_change::Event;
 use holdfast_client::{describe_delay, find_schedules, v1};
-use holdfast_types::{JobKind, JobOption, ScheduledLayer};
+use holdfast_types::Options as _;
+use holdfast_types::{BackupOptions, ScheduledLayer};
 
 use super::schedule_options::{ScheduleOptions, twice};
 use super::schedule_text::{backup_of, created};
@@ -68,7 +69,7 @@ impl Execution<'_> {
         let label = create.label.as_ref().map(|label| self.text(label));
         let label = label.transpose()?.unwrap_or_default();
         let (into, more_into) = self.stores(&create.collection)?;
-        let mut job_options = self.scheduled_options(options)?;
+        let mut job_options = self.job_options::<BackupOptions>(options)?;
         requested.move_recovery_point(&mut job_options)?;
         Ok(v1::CreateScheduleRequest {
             label,
@@ -104,13 +105,6 @@ impl Execution<'_> {
             time_zone: requested.retention.time_zone().unwrap_or_default(),
             copy: requested.retention.copy()?,
         })
-    }
-
-    /// Returns the options for a schedule's backups. `accept` belongs to the request for the schedule.
-    fn scheduled_options(&self, options: &Options) -> Result<Option<v1::JobOptions>, SqlError> {
-        let mut given = self.job_options(options)?.unwrap_or_default().given;
-        given.retain(|option| option.name != "accept");
-        Ok((!given.is_empty()).then_some(v1::JobOptions { given }))
     }
 
     /// Converts a time in any supported form, or a delay such as `1h`, to the cluster's format.
@@ -162,7 +156,7 @@ impl Execution<'_> {
                     }
                     let (history, keys) = self.altered_options(options)?;
                     request.accept.extend(self.option_texts(options, "accept")?);
-                    if let Some(changes) = self.scheduled_options(options)? {
+                    if let Some(changes) = self.job_options::<BackupOptions>(options)? {
                         let all = request.options.get_or_insert_default();
                         all.given.extend(changes.given);
                     }
@@ -310,7 +304,8 @@ impl Execution<'_> {
             ));
         }
         let changeable = ["revision_history", "encryption_passphrase", "kms", "accept"];
-        let shared: Vec<_> = JobOption::of(JobKind::Backup)
+        let shared: Vec<_> = BackupOptions::list()
+            .into_iter()
             .map(|option| option.name)
             .collect();
         let mut given = options.iter().map(|(option, _)| option.name);

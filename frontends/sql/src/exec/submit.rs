@@ -2,7 +2,7 @@
 
 use holdfast_client::v1::submit_backup_request::Layer;
 use holdfast_client::{Verification, v1};
-use holdfast_types::{AsOf, ErrorCode, Fault, Locality};
+use holdfast_types::{AsOf, BackupOptions, ErrorCode, Fault, Locality, RestoreOptions};
 
 use super::columns::columns_of_job;
 use super::session::TransactionBlock;
@@ -48,6 +48,10 @@ impl Execution<'_> {
             options,
             &[("accept", "only a schedule of backups accepts a shortfall")],
         )?;
+        self.refuse_options(
+            options,
+            &[("accept", "only a schedule has shortfalls to accept")],
+        )?;
         check_single_encryption(options)?;
         // Two options request what always happens. A locality's data goes only to its own store
         // (`strict storage locality`), and the metrics cover every schedule's backups
@@ -76,7 +80,7 @@ impl Execution<'_> {
             execution_locality: self.execution_locality(options)?,
             start_chain: self.option_bool(options, "start_chain")?,
             encryption: self.encryption(options)?,
-            options: self.job_options(options)?,
+            options: self.job_options::<BackupOptions>(options)?,
         })
     }
 
@@ -190,22 +194,13 @@ impl Execution<'_> {
             execution_locality: self.execution_locality(options)?,
             into_schema: text("into_schema")?,
             new_table_name: new_table_name(&restore.targets)?,
-            schema_only: options.has("schema_only"),
-            skip_missing_foreign_keys: options.has("skip_missing_foreign_keys"),
-            grants: self.option_bool(options, "grants")?,
-            owners: self.option_bool(options, "owners")?,
-            skip_missing_roles: options.has("skip_missing_roles"),
-            skip_missing_sequences: options.has("skip_missing_sequences"),
-            skip_missing_sequence_owners: options.has("skip_missing_sequence_owners"),
-            verify_backup_table_data: options.has("verify_backup_table_data"),
             members: members
                 .filter(|member| !member.is_empty())
                 .map(str::to_owned)
                 .collect(),
-            options: self.job_options(options)?,
+            options: self.job_options::<RestoreOptions>(options)?,
             new_name_if_exists: options.has("new_name_if_exists"),
-            commits_are_collected: false,
-            expected_name: String::new(),
+            ..v1::SubmitRestoreRequest::default()
         })
     }
 

@@ -1,7 +1,7 @@
 //! Options such as `WITH a, b = 'x'`. Each statement has a table that defines its options, their
 //! value kinds and their print order.
 
-use holdfast_types::{JobKind, JobOption, ValueKind};
+use holdfast_types::{BackupOptions, JobOption, Options as _, RestoreOptions, ValueKind};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
@@ -129,14 +129,19 @@ const fn option(name: &'static str, kind: OptionKind) -> OptionSpec {
     OptionSpec { name, kind }
 }
 
-/// A statement's own options, followed by those of its kind of job. Called once per table.
-fn with_job_options(job: JobKind, own: &[OptionSpec]) -> &'static [OptionSpec] {
-    let shared = JobOption::of(job).map(|shared| match shared.kind() {
-        ValueKind::Bool { .. } => option(shared.name, Bool),
-        ValueKind::Patterns => option(shared.name, Texts),
-        ValueKind::Duration | ValueKind::Text => option(shared.name, Text),
+/// A statement's own options, followed by the others of its kind of job. Called once per table.
+///
+/// An option of the job is among the statement's own only for the place and the form that CockroachDB gives it.
+fn with_job_options(of_job: Vec<JobOption>, own: &[OptionSpec]) -> &'static [OptionSpec] {
+    let others = of_job
+        .into_iter()
+        .filter(|other| own.iter().all(|own| own.name != other.name));
+    let others = others.map(|other| match other.kind {
+        ValueKind::Bool { .. } => option(other.name, Bool),
+        ValueKind::Texts => option(other.name, Texts),
+        ValueKind::Duration | ValueKind::Text | ValueKind::Document => option(other.name, Text),
     });
-    own.iter().copied().chain(shared).collect::<Vec<_>>().leak()
+    own.iter().copied().chain(others).collect::<Vec<_>>().leak()
 }
 
 use OptionKind::{Bool, Flag, Secret, Switch, Text, Texts, Uris};
@@ -157,7 +162,7 @@ const NO_SECONDARY_TENANTS: NoOption = NoOption {
 /// The options of BACKUP and CREATE SCHEDULE FOR BACKUP.
 pub(crate) static BACKUP: LazyLock<OptionTable> = LazyLock::new(|| OptionTable {
     options: with_job_options(
-        JobKind::Backup,
+        BackupOptions::list(),
         &[
             option("revision_history", Bool),
             option("encryption_passphrase", Secret),
@@ -185,7 +190,7 @@ pub(crate) static BACKUP: LazyLock<OptionTable> = LazyLock::new(|| OptionTable {
 /// The options of RESTORE.
 pub(crate) static RESTORE: LazyLock<OptionTable> = LazyLock::new(|| OptionTable {
     options: with_job_options(
-        JobKind::Restore,
+        RestoreOptions::list(),
         &[
             option("encryption_passphrase", Secret),
             option("kms", Uris),

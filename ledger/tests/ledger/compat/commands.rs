@@ -4,9 +4,10 @@ use holdfast_ledger::{
     Action, Command, ExpiredChain, Grant, LastExpiry, PartRef, Report, ReportBody,
 };
 use holdfast_types::{
-    BackupSpec, ByteCount, CalendarChange, ClusterId, ControlVerb, Digest, Epoch, Fault, HoldId,
-    Incarnation, JobId, JobOptions, JobSpec, KeepChange, LayerPath, LostCommits, Millis, Party,
-    RowCount, RunResult, ScheduleChange, ScheduleId, ScheduleVerb, TaskId, Timestamp,
+    BackupOptions, BackupSpec, ByteCount, CalendarChange, ClusterId, ControlVerb, Digest, Epoch,
+    Fault, HoldId, Incarnation, JobId, JobSpec, KeepChange, LayerPath, LostCommits, Millis, Party,
+    Refresh, RestoreJob, RestoreOptions, RestoreTest, Rights, RowCount, RunResult, ScheduleChange,
+    ScheduleId, ScheduleVerb, ScratchMark, TaskId, TestSample, Timestamp,
 };
 
 use crate::specs;
@@ -62,21 +63,21 @@ pub(super) fn commands_with_options() -> Vec<Command> {
     world.done(Action::AlterSchedule {
         schedule: ScheduleId(8),
         change: Box::new(ScheduleChange {
-            job_options: Some(options.clone()),
+            options: Some(options.clone()),
             ..ScheduleChange::default()
         }),
     });
     let mut schedule = specs::schedule(9, None, Timestamp::from_millis(5_000));
-    schedule.template.job_options = options.clone();
+    schedule.template.options = options.clone();
     world.done(Action::CreateSchedule {
         schedule: Box::new(schedule),
         if_not_exists: false,
     });
     let has_options =
-        |schedule: &&holdfast_ledger::ScheduleRecord| schedule.template.job_options == options;
+        |schedule: &&holdfast_ledger::ScheduleRecord| schedule.template.options == options;
     assert_eq!(world.ledger.schedules().filter(has_options).count(), 3);
     let job = world.submit(JobSpec::Backup(BackupSpec {
-        job_options: options,
+        options,
         ..specs::full("app", &["eu", "us"], 20)
     }));
     world.done(Action::StartJob { job });
@@ -150,12 +151,12 @@ pub(super) fn held_commands() -> Vec<Command> {
 pub(super) fn waiting_commands() -> Vec<Command> {
     let mut world = World::new();
     world.done(Action::RaiseLevel { level: 1 });
-    let job_options = JobOptions {
+    let options = BackupOptions {
         give_up_after: Some(Millis(7_200_000)),
-        ..JobOptions::default()
+        ..BackupOptions::default()
     };
     let job = world.submit(JobSpec::Backup(BackupSpec {
-        job_options,
+        options,
         ..specs::full("app", &["eu", "us"], 20)
     }));
     world.done(Action::StartJob { job });
@@ -182,7 +183,7 @@ pub(super) fn shortfall_commands() -> Vec<Command> {
     world.done(Action::RaiseLevel { level: 2 });
     let mut spec = specs::restore("app", &["eu"]);
     if let JobSpec::Restore(restore) = &mut spec {
-        restore.job_options.shortfalls = vec!["a later backup is missing".to_owned()];
+        restore.resolved.shortfalls = vec!["a later backup is missing".to_owned()];
     }
     assert!(!world.submission(spec.clone()).is_new());
     world.submit(spec);
@@ -195,8 +196,12 @@ pub(super) fn replacement_commands() -> Vec<Command> {
     world.done(Action::RaiseLevel { level: 4 });
     let mut spec = specs::restore("app", &["eu"]);
     if let JobSpec::Restore(restore) = &mut spec {
-        restore.job_options.replace = true;
-        restore.job_options.exclude.table_data = vec!["audit.*".to_owned()];
+        let mut options = RestoreOptions {
+            replace: true,
+            ..RestoreOptions::default()
+        };
+        options.exclude.table_data = vec!["audit.*".to_owned()];
+        restore.job = RestoreJob::Restore(Box::new(options));
     }
     assert!(!world.submission(spec.clone()).is_new());
     world.submit(spec);
@@ -210,7 +215,7 @@ pub(super) fn later_table_commands() -> Vec<Command> {
     let mut spec = specs::restore("app", &["eu"]);
     if let JobSpec::Restore(restore) = &mut spec {
         let table = "shop.public.drafts".parse().expect("a name");
-        restore.job_options.later_tables = vec![table];
+        restore.resolved.later_tables = vec![table];
     }
     assert!(!world.submission(spec.clone()).is_new());
     world.submit(spec);
@@ -227,8 +232,12 @@ pub(super) fn old_server_commands() -> Vec<Command> {
             source: restore.source.clone(),
             member: restore.members[0].member.clone(),
         };
-        restore.job_options.promotion = Some(holdfast_types::standby::Promotion::Unnamed);
-        restore.job_options.old_server = Some(Box::new(old));
+        restore.job = RestoreJob::Promotion {
+            promotion: holdfast_types::standby::Promotion::Unnamed,
+            rights: Rights::default(),
+            accept: Vec::new(),
+        };
+        restore.resolved.old_server = Some(Box::new(old));
     }
     assert!(world.submission(spec.clone()).is_new());
     world.submit(spec);
@@ -241,7 +250,11 @@ pub(super) fn cutover_commands() -> Vec<Command> {
     world.done(Action::RaiseLevel { level: 4 });
     let mut spec = specs::restore("app", &["eu"]);
     if let JobSpec::Restore(restore) = &mut spec {
-        restore.job_options.promotion = Some(holdfast_types::standby::Promotion::Cutover);
+        restore.job = RestoreJob::Promotion {
+            promotion: holdfast_types::standby::Promotion::Cutover,
+            rights: Rights::default(),
+            accept: Vec::new(),
+        };
     }
     assert!(!world.submission(spec.clone()).is_new());
     world.submit(spec);
@@ -289,36 +302,54 @@ pub(super) fn replica_commands() -> Vec<Command> {
     world.log.into_iter().map(|(_, command)| command).collect()
 }
 
-/// Returns a job with each option for large databases.
+/// Returns a restore test of a sample.
 pub(super) fn sample_commands() -> Vec<Command> {
     let mut world = World::new();
     world.done(Action::RaiseLevel { level: 4 });
     let mut spec = specs::restore("app", &["eu"]);
     if let JobSpec::Restore(restore) = &mut spec {
-        restore.job_options.split_tables = true;
-        restore.job_options.prove_limit_mib = Some(512);
-        restore.job_options.sample = Some(holdfast_types::TestSample {
-            limit: None,
-            turn: 3,
-        });
+        let test = RestoreTest {
+            scratch: ScratchMark::new(5),
+            sample: Some(TestSample {
+                limit: None,
+                turn: 3,
+            }),
+            is_private: false,
+        };
+        restore.job = RestoreJob::Test {
+            test,
+            give_up_after: Some(Millis(60_000)),
+        };
     }
     assert!(!world.submission(spec.clone()).is_new());
     world.submit(spec);
     world.log.into_iter().map(|(_, command)| command).collect()
 }
 
-/// Returns a job with each option of masked copies.
+/// Returns a plain restore. Its fixture has the options of other jobs, which a restore never obeyed.
+pub(super) fn plain_restore_commands() -> Vec<Command> {
+    let mut world = World::new();
+    world.done(Action::RaiseLevel { level: 4 });
+    world.submit(specs::restore("app", &["eu"]));
+    world.log.into_iter().map(|(_, command)| command).collect()
+}
+
+/// Returns the refresh of a masked copy.
 pub(super) fn mask_commands() -> Vec<Command> {
     let mut world = World::new();
     world.done(Action::RaiseLevel { level: 5 });
     let mut spec = specs::restore("app", &["eu"]);
     if let JobSpec::Restore(restore) = &mut spec {
-        let options = &mut restore.job_options;
-        for name in ["mask", "run_sql", "refresh", "refresh_mask", "refresh_sql"] {
-            options.set(name, &[format!("of {name}")]).expect(name);
-        }
-        options.mask.as_mut().expect("a mask").secret =
-            Some(holdfast_types::mask::MaskSecret([7; 32]));
+        let refresh = Refresh {
+            database: "of refresh".to_owned(),
+            mask: "of mask".to_owned(),
+            sql: "of run_sql".to_owned(),
+        };
+        restore.job = RestoreJob::Refresh {
+            refresh,
+            give_up_after: None,
+        };
+        restore.resolved.mask_secret = Some(holdfast_types::mask::MaskSecret([7; 32]));
     }
     assert!(!world.submission(spec.clone()).is_new());
     world.submit(spec);

@@ -46,7 +46,7 @@ pub(crate) async fn begin(
         .pooled(&member.dsn.database, Purpose::Control)
         .await?;
     let mut request = Request {
-        publication: backup.job_options.publication,
+        publication: backup.options.publication,
         decodes_on_standby: backup.keeps_hold,
         ..Request::default()
     };
@@ -235,7 +235,7 @@ fn backup_of_chain(
     let parents = parents.values().map(|parent| &parent.left_out);
     let exclude = omissions::exclusions(backup, parents);
     let mut backup = backup.clone();
-    backup.job_options.exclude = exclude;
+    backup.options.exclude = exclude;
     backup
 }
 
@@ -294,7 +294,7 @@ fn choose(
     backup: &LoggedBackup,
     parents: &BTreeMap<Oid, DatabaseCatalog>,
 ) -> Result<Vec<Database>, Fault> {
-    let exclude = backup.job_options.exclude.read()?;
+    let exclude = backup.options.exclude.read()?;
     let present_ones = present.iter();
     let kept = present_ones.filter(|database| !exclude.has_database(&database.name));
     let requested: BTreeSet<&str> = match &backup.target {
@@ -335,7 +335,7 @@ async fn run_preflight(
     chosen: &[Database],
     request: Request,
 ) -> Result<preflight::PreflightReport, Fault> {
-    let exclude = &backup.job_options.exclude;
+    let exclude = &backup.options.exclude;
     let request = Request {
         target: backup.target.clone(),
         has_exclusions: !exclude.schemas.is_empty() || !exclude.tables.is_empty(),

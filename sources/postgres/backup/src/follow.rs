@@ -209,7 +209,7 @@ pub(crate) async fn start(
     .await?;
     Ok(Box::new(Follower {
         slot_watch: SlotWatch::new(names.slot.clone()),
-        observer: Observer::new(&base.catalog, names, request.job_options.globals, ddl),
+        observer: Observer::new(&base.catalog, names, request.options.globals, ddl),
         kept: KeptTables::default(),
         summaries: Summaries::new(position),
         alerts: AlertCandidates::new(base.catalog.ended_at),
@@ -407,7 +407,7 @@ impl Follower {
             ..RoundSummary::default()
         };
         let mut reads = 0;
-        read.alerts.rule = self.request.job_options.alert_rows;
+        read.alerts.rule = self.request.options.alert_rows;
         let read_end = loop {
             Box::pin(self.observer.partitions.begin_read(session)).await?;
             let read_end = Box::pin(self.read_log(session, sink, &mut read)).await?;

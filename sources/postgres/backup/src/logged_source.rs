@@ -156,7 +156,7 @@ impl LoggedSource for PostgresMember {
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<Vec<LoggedRelation>, Fault> {
-        let beginning = if restore.job_options.purpose().is_of_standby() {
+        let beginning = if restore.purpose.is_of_standby() {
             self.standbys().begin(restore, layer_reader)
         } else {
             self.restorer.begin(restore, layer_reader)
@@ -183,7 +183,7 @@ impl LoggedSource for PostgresMember {
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<RowSum, Fault> {
-        let finishing = if restore.job_options.purpose().is_of_standby() {
+        let finishing = if restore.purpose.is_of_standby() {
             self.standbys().finish(restore, layer_reader)
         } else {
             self.restorer.finish(restore, layer_reader)

@@ -19,7 +19,7 @@ pub(crate) fn note(
     present: &[Database],
     has_others: bool,
 ) -> Result<(), Fault> {
-    let exclude = backup.job_options.exclude.read()?;
+    let exclude = backup.options.exclude.read()?;
     let moved = present.iter().filter_map(Database::find_move);
     let mut last = None;
     for moved in moved.filter(|moved| !exclude.has_database(&moved.database)) {

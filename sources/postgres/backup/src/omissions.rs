@@ -78,13 +78,7 @@ impl OmittedObjects {
         backup: &LoggedBackup,
         database: &str,
     ) -> Result<Self, Fault> {
-        Self::find(
-            session,
-            &backup.target,
-            &backup.job_options.exclude,
-            database,
-        )
-        .await
+        Self::find(session, &backup.target, &backup.options.exclude, database).await
     }
 
     pub(crate) async fn find(
@@ -517,7 +511,7 @@ pub(crate) fn note_provider_database(backup: &LoggedBackup, database: &Database)
 /// Fails if the target lists tables and none is readable. A strict job fails if any table is
 /// unreadable.
 fn refuse_tables(backup: &LoggedBackup, report: &PreflightReport) -> Result<(), Fault> {
-    let exclude = backup.job_options.exclude.read()?;
+    let exclude = backup.options.exclude.read()?;
     let relations = report.databases.iter().flat_map(|database| {
         let relations = database.covered(&backup.target);
         relations.map(move |relation| (&database.name, relation))
@@ -584,7 +578,7 @@ pub(crate) fn exclusions<'a>(
     backup: &LoggedBackup,
     mut parents: impl Iterator<Item = &'a Omissions>,
 ) -> Exclusions {
-    let own = &backup.job_options.exclude;
+    let own = &backup.options.exclude;
     let Some(parent) = parents.next() else {
         return own.clone();
     };
@@ -604,7 +598,7 @@ pub(crate) async fn note_unused_exclusions(
     present: &[Database],
     chosen: &[Database],
 ) -> Result<(), Fault> {
-    let exclude = &backup.job_options.exclude;
+    let exclude = &backup.options.exclude;
     let patterns = exclude.read()?;
     let mut names: Vec<[String; 3]> = Vec::new();
     if exclude.affects_tables() {

@@ -42,7 +42,7 @@ use holdfast_postgres_server::throttle::check_spare_connections;
 use holdfast_source::{
     LayerReader, LoggedFollow, POINT_LAYER, PointAttempt, PointMaker, PointSink,
 };
-use holdfast_types::{CompletePoint, Fault, Globals as Scope, Target, Timestamp};
+use holdfast_types::{CompletePoint, Fault, Target, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -270,7 +270,7 @@ impl DatabasePoints {
         self.contents
             .store(&mut details, &mut contents, meter)
             .await?;
-        let recovery_point = self.request.job_options.recovery_point;
+        let recovery_point = self.request.options.recovery_point;
         self.contents.date(&mut details, time, recovery_point);
         let point = CompletePoint {
             time,
@@ -392,9 +392,10 @@ impl DatabasePoints {
                 self.schema.insert(Box::pin(dumping).await?)
             }
         };
-        let globals = match self.request.job_options.globals {
-            Scope::Without => Globals::default(),
-            Scope::AsTarget | Scope::Only => Globals::capture(control).await?,
+        let globals = if self.request.options.globals {
+            Globals::capture(control).await?
+        } else {
+            Globals::default()
         };
         let globals = self.globals.store(to_json(&globals)?, meter).await?;
         let catalog: Bytes = definitions.encode_catalog(&schema.object, &globals)?;

@@ -27,7 +27,7 @@ pub(crate) async fn watched<T>(
     restore: &LoggedRestore,
     step: impl Future<Output = Result<T, Fault>> + Unpin,
 ) -> Result<T, Fault> {
-    if restore.job_options.purpose().is_test() {
+    if restore.purpose.is_test() {
         return watch_wal(member, step).await;
     }
     if !restore.into_existing {

@@ -90,7 +90,7 @@ pub(crate) async fn settle(
         return unreadable::record(&session, &plan, Some(why.clone()), layer_writer).await;
     }
     let mut own = backup.clone();
-    own.job_options.exclude.clone_from(&plan.exclude);
+    own.options.exclude.clone_from(&plan.exclude);
     let backup = &own;
     let _permit = member.throttle.settling().await?;
     let settled = loop {

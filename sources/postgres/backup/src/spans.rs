@@ -136,7 +136,7 @@ impl<'a> SpanCutter<'a> {
         let server = session.info();
         let is_primary_read = !member.has_replica() && !server.in_recovery;
         let mut ring_bytes = None;
-        if is_primary_read && !backup.job_options.split_tables {
+        if is_primary_read && !backup.options.split_tables {
             let pages: i64 = session.query_one(RING_THRESHOLD, &[]).await?.get(0);
             ring_bytes = Some(pages.cast_unsigned() * server.page_bytes);
         }

@@ -122,7 +122,7 @@ impl Contents {
         let options = RestoreOptions {
             skip_missing_foreign_keys: true,
             skip_missing_sequence_owners: true,
-            ..restore.options
+            ..restore.options.clone()
         };
         let missing_children = lone_children(database, &archive);
         let (mut archive, differences) = select_definitions(archive, database, &options)?;

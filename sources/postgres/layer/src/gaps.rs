@@ -424,7 +424,7 @@ impl GapReport {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_types::{HoldId, JobOptions, LogReport};
+    use holdfast_types::{BackupOptions, HoldId, LogReport};
     use std::time::Duration;
 
     #[test]
@@ -448,7 +448,7 @@ mod tests {
         let request = LoggedFollow {
             hold: HoldId(2),
             target: Target::Source,
-            job_options: JobOptions::default(),
+            options: BackupOptions::default(),
             database: catalog.relation_id(Oid(0)),
             start: 0,
             idle_after: Duration::ZERO,

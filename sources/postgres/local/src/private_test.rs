@@ -10,6 +10,7 @@ use holdfast_env::Env;
 use holdfast_postgres::backup::ScratchDirs;
 use holdfast_postgres::layer::lineage::read_all;
 use holdfast_postgres::restore::{NoProgress, Restorer};
+use holdfast_source::RestorePurpose;
 use holdfast_source::{LayerReader, LoggedRestore, PrivateTestOutcome, PrivateTester};
 use holdfast_types::{ByteCount, Digest, ErrorCode, Fault, TestSample};
 use std::fs::{self, DirBuilder, Permissions};
@@ -102,7 +103,9 @@ impl PostgresTester {
             Err(why) => return Ok(PrivateTestOutcome::NoServer(why)),
         };
         let mut restore = restore.clone();
-        if let Some(sample) = &mut restore.job_options.sample {
+        if let RestorePurpose::Test(test) = &mut restore.purpose
+            && let Some(sample) = &mut test.sample
+        {
             sample.limit = Some(sample.fit_limit(size).min(limit));
         }
         let scratch_dirs = Arc::clone(&self.scratch_dirs);

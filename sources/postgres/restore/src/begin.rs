@@ -55,10 +55,10 @@ pub(crate) async fn begin_restore(
     let server = &resources.server;
     // An earlier attempt may have ended before the notes of its selection reached the job. A private server has
     // no earlier attempt, and its selection was fitted to it.
-    if !restore.job_options.private_server {
+    if !restore.purpose.is_private() {
         resources.forget(restore.job);
     }
-    let is_standby = restore.job_options.purpose().is_of_standby();
+    let is_standby = restore.purpose.is_of_standby();
     let selection = resources
         .selector
         .select_cached(restore, layer_reader)

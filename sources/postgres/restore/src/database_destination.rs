@@ -102,16 +102,16 @@ pub(crate) fn placed_destination(
     let facts = placement.facts.clone();
     let target = server.clone();
     let name = selected.name.as_str();
-    if let Some(mark) = restore.job_options.scratch {
-        let hidden = RestoreName::of_test(restore.job, selected.number, mark);
+    if let Some(test) = restore.purpose.test() {
+        let hidden = RestoreName::of_test(restore.job, selected.number, test.scratch);
         let new = DatabaseRestore::new(target, &hidden, facts, name);
         return Ok(DatabaseDestination::New(new));
     }
     Ok(match &selected.into {
         TargetDatabase::New(_) => {
             let mut new = DatabaseRestore::new(target, &hidden, facts, name);
-            new.replaces_standby = restore.job_options.purpose().is_of_standby();
-            new.replaces_any = restore.job_options.replace;
+            new.replaces_standby = restore.purpose.is_of_standby();
+            new.replaces_any = restore.options.replace;
             new.is_masked_copy = selected.mask.is_some();
             new.provider_tables = ProviderTables {
                 provided_schemas: placement.provided_schemas.clone(),
@@ -134,7 +134,7 @@ pub(crate) fn placed_destination(
         TargetDatabase::Existing(tables) => {
             let make = || {
                 let tables = tables.clone();
-                let options = restore.options;
+                let options = restore.options.clone();
                 let mut tables = TableRestore::new(target, hidden, facts, name, tables, options);
                 tables.work_db.completes_open_database = selected.is_rest();
                 tables

@@ -127,7 +127,7 @@ impl<'a> EarlyOpening<'a> {
         };
         let was_refused = server.has_database(&maintenance, fallback.hidden()).await?;
         drop(maintenance);
-        let options = self.restore.options;
+        let options = &self.restore.options;
         let reporter = RestoreReporter::of(self.restore, &first.name);
         let tablespaces = definitions.options.tablespaces.clone();
         if !was_refused {
@@ -137,7 +137,7 @@ impl<'a> EarlyOpening<'a> {
             let prepared = self.prepare_rest(rest, &target, new.hidden());
             match prepared.boxed().await {
                 Ok(()) => {
-                    new.publish(options.grants, options.owners, &reporter).await?;
+                    new.publish(options.rights.grants, options.rights.owners, &reporter).await?;
                     note_opening(self.restore, rest);
                     return Ok(());
                 }
@@ -172,7 +172,7 @@ impl<'a> EarlyOpening<'a> {
         }
         drop(maintenance);
         fallback
-            .publish(options.grants, options.owners, &reporter)
+            .publish(options.rights.grants, options.rights.owners, &reporter)
             .await
     }
 
@@ -204,7 +204,7 @@ impl<'a> EarlyOpening<'a> {
                 return Ok(());
             }
         }
-        new.create(Some(maintenance), self.restore.options.owners)
+        new.create(Some(maintenance), self.restore.options.rights.owners)
             .await?;
         marks.create(&new.session().await?).await?;
         self.load_first(first, &definitions, new).boxed().await?;

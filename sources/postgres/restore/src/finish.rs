@@ -90,7 +90,7 @@ pub(crate) async fn finish_restore(
     restore.notes.check_shortfalls()?;
     restore.notes.stop_refusing();
     let mut whole_databases = Vec::new();
-    if !restore.job_options.purpose().is_test() {
+    if !restore.purpose.is_test() {
         restore.steps.begin("publishing", 0, 0);
     }
     for (database, around) in finished {
@@ -100,8 +100,8 @@ pub(crate) async fn finish_restore(
                 if !new.is_test() {
                     // Without the backup's privileges, a replacement has those of the old database.
                     let has_grants =
-                        restore.options.grants || new.replaces_any && !new.is_in_place();
-                    new.publish(has_grants, restore.options.owners, &reporter)
+                        restore.options.rights.grants || new.replaces_any && !new.is_in_place();
+                    new.publish(has_grants, restore.options.rights.owners, &reporter)
                         .await?;
                 }
                 whole_databases.push((database, new));
@@ -131,7 +131,7 @@ pub(crate) async fn finish_restore(
             .boxed()
             .await?;
     }
-    if !restore.job_options.purpose().is_test() {
+    if !restore.purpose.is_test() {
         server.wait_for_standbys(restore).boxed().await;
     }
     restore.steps.clear();

@@ -32,7 +32,7 @@ pub(crate) async fn find_sign_of_life(
     let likeness = compare_servers(server, database, address).await?;
     if let Some(name) = &likeness.database
         && (likeness.has_identifier || likeness.has_start_time)
-        && !(restore.job_options.replace && *name == database.name)
+        && !(restore.options.replace && *name == database.name)
     {
         let name = name.escape_debug();
         return Ok(Some(format!("the original is database {name}")));
@@ -40,7 +40,7 @@ pub(crate) async fn find_sign_of_life(
     if likeness.has_start_time || likeness.has_identifier && likeness.has_address {
         return Ok(None);
     }
-    let log = restore.job_options.log_point.as_ref();
+    let log = restore.resolved.log_point.as_ref();
     if log.is_some_and(|log| log.is_growing) {
         return Ok(Some("the original is still being backed up".to_owned()));
     }

@@ -11,8 +11,9 @@
 use holdfast_postgres_schema::globals::{DatabaseFacts, GrantedPrivilege, LocaleFacts};
 use holdfast_postgres_server::provider::Provider;
 use holdfast_postgres_server::session::Session;
+use holdfast_source::RestorePurpose;
 use holdfast_source::{LayerReader, LoggedRestore};
-use holdfast_types::{Fault, RestorePurpose};
+use holdfast_types::Fault;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -126,8 +127,8 @@ async fn decide_placement(
     let mut facts = database.newest()?.catalog.facts.clone();
     share.remove_from_database(&mut facts, &target);
     let is_new = matches!(database.into, TargetDatabase::New(_))
-        && restore.job_options.purpose() == RestorePurpose::Restore;
-    if database.mask.is_some() && (restore.job_options.replace || !is_new) {
+        && restore.purpose == RestorePurpose::Restore;
+    if database.mask.is_some() && (restore.options.replace || !is_new) {
         refuse_original(session, database).await?;
     }
     let mut site = BuildPlace::Beside;
@@ -142,18 +143,18 @@ async fn decide_placement(
                 provided_schemas.clone_from(&prepared.provider_schemas);
             }
         }
-        BuildPlace::Beside if is_new && restore.job_options.replace => {
-            if !restore.options.owners {
+        BuildPlace::Beside if is_new && restore.options.replace => {
+            if !restore.options.rights.owners {
                 facts
                     .settings
                     .retain(|(role, _)| role.as_ref().is_none_or(|role| *role == target.role));
             }
-            if !restore.options.grants {
+            if !restore.options.rights.grants {
                 facts.grants = None;
             }
             if let Some(replaced) = read_facts(server, &database.name).await? {
                 check_owner_stays(restore, &replaced, &target)?;
-                if !restore.options.grants || database.mask.is_some() {
+                if !restore.options.rights.grants || database.mask.is_some() {
                     facts.grants = replaced.grants;
                 }
                 if replaced.locale.encoding == facts.locale.encoding {
@@ -253,7 +254,9 @@ fn check_owner_stays(
     target: &TargetFacts,
 ) -> Result<(), Fault> {
     let owner = &replaced.owner;
-    if restore.options.owners || *owner == target.role || target.provider.profile().roles.has(owner)
+    if restore.options.rights.owners
+        || *owner == target.role
+        || target.provider.profile().roles.has(owner)
     {
         return Ok(());
     }

@@ -27,7 +27,7 @@ use holdfast_postgres_layer::name_list::list;
 use holdfast_postgres_schema::{Archive, Clause, Entry, EntryId, Kind, OWN_PUBLICATIONS};
 use holdfast_postgres_server::session::Session;
 use holdfast_source::{LayerReader, LoggedRestore, ShortfallKind};
-use holdfast_types::{ErrorCode, Fault, Globals as Scope, Target};
+use holdfast_types::{ErrorCode, Fault, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::definitions::{DatabaseSchema, read_definitions};
@@ -134,7 +134,7 @@ pub async fn plan_restore<'a>(
             selected.new_databases.iter().map(|name| new_database(name)),
         );
     }
-    if restore.job_options.globals == Scope::Only {
+    if restore.options.globals_only {
         return Ok(plan);
     }
     plan.add(None, missing_databases(restore, layer_reader)?);
@@ -441,9 +441,9 @@ async fn of_large_objects(
     let object = format!("{count} large objects");
     let roles = LargeObjectRoles::read(selected, layer_reader).await?;
     let owners = join_names(&(&roles.owners - &target.roles));
-    let mut findings = vec![if owners.is_empty() || !options.owners {
+    let mut findings = vec![if owners.is_empty() || !options.rights.owners {
         Finding::restored(object)
-    } else if options.skip_missing_roles {
+    } else if options.rights.skip_missing_roles {
         Finding::changed(
             object,
             format!("those whose owners do not exist will belong to the restoring role: {owners}"),
@@ -453,7 +453,7 @@ async fn of_large_objects(
         Finding::blocks(object, why, MISSING_ROLE)
     }];
     let grantees = join_names(&(&roles.grantees - &target.roles));
-    if options.grants && !grantees.is_empty() {
+    if options.rights.grants && !grantees.is_empty() {
         let how = format!("left out for roles that do not exist: {grantees}");
         findings.push(Finding::changed("rights on large objects", how));
     }
@@ -471,7 +471,7 @@ pub(crate) fn is_bare(
     database: &SelectedDatabase,
     archive: &Archive,
 ) -> bool {
-    if restore.job_options.globals == Scope::Only {
+    if restore.options.globals_only {
         return true;
     }
     restore.target == Target::Source

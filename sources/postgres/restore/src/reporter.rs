@@ -28,7 +28,7 @@ impl RestoreReporter {
             steps: restore.steps.clone(),
             database: database.to_owned(),
             problems: Mutex::default(),
-            is_masked: restore.job_options.mask.is_some(),
+            is_masked: restore.options.mask.is_some(),
         }
     }
 }

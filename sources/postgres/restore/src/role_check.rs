@@ -20,7 +20,7 @@ use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::run_alone;
 use holdfast_source::LoggedRestore;
-use holdfast_types::{Fault, Globals};
+use holdfast_types::Fault;
 use std::collections::BTreeSet;
 
 use self::comparison::{Cause, Comparison, Differences};
@@ -40,8 +40,8 @@ const GRANTS_AT_ONCE: usize = 500;
 /// The user who gives up owners or privileges expects the roles to differ. A masked copy's server has its own.
 fn is_checked(restore: &LoggedRestore, database: &SelectedDatabase) -> bool {
     database.mask.is_none()
-        && restore.options.owners
-        && restore.options.grants
+        && restore.options.rights.owners
+        && restore.options.rights.grants
         && !database.source.globals.roles.is_empty()
 }
 
@@ -104,7 +104,7 @@ async fn compare_and_mend(
 ) -> Result<Vec<RoleProblem>, Fault> {
     let reporter = RestoreReporter::of(restore, &database.name);
     let catalog = &database.newest()?.catalog;
-    let is_test = restore.job_options.purpose().is_test();
+    let is_test = restore.purpose.is_test();
     if is_test {
         // A scratch database gets none of the database's properties.
         live.access
@@ -130,12 +130,11 @@ async fn compare_and_mend(
         live: &live,
         users: &named.all,
         share,
-        may_lack_roles: restore.options.skip_missing_roles
-            || restore.job_options.globals == Globals::Without,
+        may_lack_roles: restore.options.rights.skip_missing_roles || !restore.options.globals,
         roles_have_moved_on: is_test || is_alive(session, catalog).await?,
     };
     let mut differences = comparison.compare();
-    if restore.job_options.private_server {
+    if restore.purpose.is_private() {
         // Its roles are meant to lack their logins and settings.
         differences.remarks.clear();
     }

@@ -259,7 +259,7 @@ impl Selection {
         };
         for selected in &mut databases {
             selected.condition =
-                Some(restore.job_options.condition.clone()).filter(|sql| !sql.is_empty());
+                Some(restore.options.condition.clone()).filter(|sql| !sql.is_empty());
             selected.findings.extend(selected.find_loss(restore));
             let tables = selected.restored_tables()?;
             selected.state.resolve(&tables, layer_reader).await?;

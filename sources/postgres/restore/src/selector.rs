@@ -99,7 +99,7 @@ impl Selector {
             if database.chosen().is_none() || database.is_rest() {
                 leave_out_tables(database, source.provider.profile())?;
             }
-            if restore.job_options.purpose().is_of_standby() {
+            if restore.purpose.is_of_standby() {
                 set_job_tables_apart(database)?;
             }
         }

@@ -17,7 +17,7 @@ pub(crate) async fn fit_to_role(
     selection: &Selection,
     layer_reader: &dyn LayerReader,
 ) -> Result<Option<Box<LoggedRestore>>, Fault> {
-    if !restore.job_options.purpose().is_test() {
+    if !restore.purpose.is_test() {
         return Ok(None);
     }
     let ask = async || {
@@ -35,18 +35,18 @@ pub(crate) async fn fit_to_role(
         return Ok(None);
     }
     let mut fitted = Box::new(restore.clone());
-    fitted.options.owners = false;
+    fitted.options.rights.owners = false;
     Ok(Some(fitted))
 }
 
 /// Notes what a restore test leaves out, so that nobody takes it for more than it is.
 pub(crate) fn note_untested(restore: &LoggedRestore) {
-    if !restore.job_options.purpose().is_test() {
+    if !restore.purpose.is_test() {
         return;
     }
-    restore.notes.add(if restore.job_options.private_server {
+    restore.notes.add(if restore.purpose.is_private() {
         "not tested: the roles' logins and settings, and tablespaces"
-    } else if restore.options.owners {
+    } else if restore.options.rights.owners {
         "not tested: creating the roles and tablespaces, as on an empty server"
     } else {
         "not tested: creating the roles and tablespaces, and giving the objects to their owners; \

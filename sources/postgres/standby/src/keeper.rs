@@ -3,8 +3,9 @@
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use holdfast_postgres_restore::Restorer;
+use holdfast_source::RestorePurpose;
 use holdfast_source::{LayerReader, LoggedRelation, LoggedRestore, StandbyServer, StandbyStep};
-use holdfast_types::{Fault, RestorePurpose, RowSum, Timestamp};
+use holdfast_types::{Fault, RowSum, Timestamp};
 
 use crate::advance::step_standby;
 use crate::cutover::OrderedPromotion;
@@ -57,7 +58,7 @@ impl<'a> StandbyKeeper<'a> {
         layer_reader: &'a dyn LayerReader,
     ) -> BoxFuture<'a, Result<RowSum, Fault>> {
         let resources = self.restorer.resources();
-        match restore.job_options.purpose() {
+        match &restore.purpose {
             RestorePurpose::Standby(standby) => {
                 StandbyOpening::new(resources, restore, layer_reader)
                     .open_standby(standby)

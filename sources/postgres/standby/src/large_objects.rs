@@ -311,8 +311,8 @@ pub(crate) async fn complete(
             &Marks::of_standby(),
             &number.to_string(),
             &objects,
-            options.owners,
-            options.grants,
+            options.rights.owners,
+            options.rights.grants,
         )
         .await?;
         after = upto;

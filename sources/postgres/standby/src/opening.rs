@@ -12,6 +12,7 @@ use holdfast_postgres_restore::{
 };
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::session::Session;
+use holdfast_source::RestorePurpose;
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::standby::Standby;
 use holdfast_types::{Fault, Millis, RowSum};
@@ -97,7 +98,7 @@ impl<'a> StandbyOpening<'a> {
     /// Whether a job must load a database, because there is no standby or its definitions are outdated.
     pub(crate) async fn needs_new_standby(self) -> Result<bool, Fault> {
         let server = &self.resources.server;
-        let Some(standby) = &self.restore.job_options.standby else {
+        let RestorePurpose::Standby(standby) = &self.restore.purpose else {
             return check_promotable(server, self.restore).await.map(|()| false);
         };
         let maintenance = server.maintenance().await?;

@@ -217,7 +217,7 @@ impl<'a> StandbyPromotion<'a> {
             .boxed()
             .await;
         // Otherwise the cluster or the cutover says what becomes of the backups.
-        if !is_move && self.restore.job_options.old_server.is_none() {
+        if !is_move && self.restore.resolved.old_server.is_none() {
             self.restore.notes.with_kind(NoteKind::NextStep).add(format!(
                 "{NEXT_STEP}protect the promoted database in a new collection, with `holdfast protect`"
             ));

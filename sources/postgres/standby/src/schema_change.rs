@@ -139,7 +139,7 @@ impl SchemaChange<'_> {
     }
 
     fn is_promotion(&self) -> bool {
-        self.restore.job_options.promotion.is_some()
+        self.restore.purpose.promotion().is_some()
     }
 
     /// Rehearses the change and makes it. Returns the position that the standby then has, except for its definitions.

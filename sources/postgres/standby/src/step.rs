@@ -85,7 +85,7 @@ impl<'a> Step<'a> {
     }
 
     fn is_promotion(&self) -> bool {
-        self.restore.job_options.promotion.is_some()
+        self.restore.purpose.promotion().is_some()
     }
 
     /// Writes the rows, and updates `position`.

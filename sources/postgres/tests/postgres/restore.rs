@@ -94,7 +94,8 @@ pub(crate) fn renamed(
         into_existing: false,
         options: RestoreOptions::default(),
         part_size: PART,
-        job_options: Default::default(),
+        purpose: Default::default(),
+        resolved: Default::default(),
         notes: holdfast_source::Notes::default(),
         steps: holdfast_source::Steps::default(),
     }

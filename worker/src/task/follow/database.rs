@@ -447,7 +447,7 @@ impl<'a> DatabaseFollower<'a> {
                 let request = LoggedFollow {
                     hold: member.hold,
                     target,
-                    job_options: member.spec.job_options.clone(),
+                    options: member.spec.options.clone(),
                     database: self.id,
                     start,
                     idle_after: context.shared.config.idle_after,

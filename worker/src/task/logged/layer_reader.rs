@@ -8,15 +8,11 @@ use holdfast_collection::CollectionStore;
 use holdfast_format::{GroupValues, KeyProbes, TupleRows};
 use holdfast_source::{
     KeyLookup, LayerReader, LogReader, LoggedBackup, LoggedRestore, LostCommitSink, Notes,
-    POINT_LAYER, Row, RowBatch, TupleBlock,
+    POINT_LAYER, RestorePurpose, Row, RowBatch, TupleBlock,
 };
 use holdfast_types::standby::Promotion;
 use holdfast_types::undo::LaterChain;
-use holdfast_types::{
-    BackupSpec, ByteCount, DatabaseName, DatabaseSummary, ErrorCode, Fault, HoldUse, JobId,
-    JobOptions, JobSpec, KeyRange, LayerPath, MemberName, Mismatch, ObjectRef, Position,
-    RelationId, RestorePurpose, RestoreSpec, SegmentId, Target, Timestamp,
-};
+use holdfast_types::{ BackupSpec, ByteCount, DatabaseName, DatabaseSummary, ErrorCode, Fault, HoldUse,     JobId, JobSpec, KeyRange, LayerPath, MemberName, Mismatch, ObjectRef, Position, RelationId,     RestoreJob, RestoreSpec, SegmentId, Target, Timestamp, };
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -451,26 +447,40 @@ impl LayerReader for JobLayerReader {
     }
 }
 
-/// Returns the sink for a job's problems. They are reported, or fail the job if it is strict. A refresh with a
-/// problem fails too, and so leaves the last good copy in place.
-fn notes_of(options: &JobOptions) -> Notes {
-    if options.strict || !options.refresh.is_empty() {
+/// Returns the sink for a job's problems. They are reported, or fail the job if it is strict.
+fn notes_of(is_strict: bool) -> Notes {
+    if is_strict {
         Notes::strict()
     } else {
         Notes::default()
     }
 }
 
-/// Returns the sink for a restore's problems and shortfalls. A restore test and a standby only report what they
-/// find. An undo and a cutover check their own plans.
-fn notes_of_restore(options: &JobOptions) -> Notes {
-    let notes = notes_of(options);
-    match options.purpose() {
-        RestorePurpose::Test(_)
-        | RestorePurpose::Standby(_)
-        | RestorePurpose::Undo(_)
-        | RestorePurpose::Promotion(Promotion::Cutover) => notes,
-        RestorePurpose::Restore | RestorePurpose::Promotion(_) => notes.refusing(&options.accept),
+/// Returns what a job's source does with the rows, and the sink for its problems and shortfalls.
+fn describe_job(job: &RestoreJob) -> (RestorePurpose, Notes) {
+    let notes = Notes::default();
+    match job {
+        RestoreJob::Restore(options) => (
+            RestorePurpose::Restore,
+            notes_of(options.strict).refusing(&options.accept),
+        ),
+        // A problem fails it, and so leaves the last good copy in place.
+        RestoreJob::Refresh { .. } => (RestorePurpose::Restore, Notes::strict().refusing(&[])),
+        // These two only report what they find.
+        RestoreJob::Test { test, .. } => (RestorePurpose::Test(*test), notes),
+        RestoreJob::Standby { standby, .. } => (RestorePurpose::Standby(standby.clone()), notes),
+        // These two check their own plans.
+        RestoreJob::Undo { .. } => (RestorePurpose::Restore, notes),
+        RestoreJob::Promotion {
+            promotion: Promotion::Cutover,
+            ..
+        } => (RestorePurpose::Promotion(Promotion::Cutover), notes),
+        RestoreJob::Promotion {
+            promotion, accept, ..
+        } => (
+            RestorePurpose::Promotion(*promotion),
+            notes.refusing(accept),
+        ),
     }
 }
 
@@ -489,7 +499,7 @@ pub(crate) async fn backup_of(
         Some(_) => {
             let mut layer_reader =
                 JobLayerReader::of(context, &context.member(member)?.name).await?;
-            if let Some(full) = &spec.job_options.next_full {
+            if let Some(full) = &spec.next_full {
                 let envelope = envelope(&context.shared, full.key.as_ref())?;
                 let store = layer_reader.layers.store.with_envelope(envelope);
                 layer_reader.next_full = Some((store, full.path.clone()));
@@ -497,7 +507,7 @@ pub(crate) async fn backup_of(
             let doing = "reading the catalogs of the parent layer";
             let reading = layer_reader.catalogs(0);
             let parent = context.read(doing, MANIFEST_DEADLINE, reading).await?;
-            let log = if spec.job_options.uses_log {
+            let log = if spec.uses_log {
                 layer_reader.member_log()
             } else {
                 None
@@ -523,8 +533,9 @@ pub(crate) async fn backup_of(
         }),
         history: spec.history,
         part_size: ByteCount(part_limit(spec.part_size)),
-        job_options: spec.job_options.clone(),
-        notes: notes_of(&spec.job_options),
+        options: spec.options.clone(),
+        has_next_full: spec.next_full.is_some(),
+        notes: notes_of(spec.options.strict),
         steps: context.activity.steps(),
         lost_commits: LostCommitSink::default(),
     })
@@ -539,7 +550,9 @@ pub(crate) async fn restore_of(
     let from = &restore_member(spec, member)?.from;
     let layer_reader = JobLayerReader::of(context, from).await?;
     let mut restore = restore_from(&layer_reader, spec, context.lease().task.job);
-    restore.job_options.scratch = spec.job_options.scratch.map(|mark| mark.of_member(member));
+    if let RestorePurpose::Test(test) = &mut restore.purpose {
+        test.scratch = test.scratch.of_member(member);
+    }
     Ok((restore, layer_reader))
 }
 
@@ -555,7 +568,7 @@ pub(crate) fn restore_from(
         .layers
         .last()
         .map(|layer| &layer.manifest);
-    let is_end = spec.job_options.log_point.is_none()
+    let is_end = spec.resolved.log_point.is_none()
         && newest.is_some_and(|manifest| spec.as_of == Position::Hlc(manifest.end));
     // With several members, one need not have every restored object.
     let mut target = newest.map_or_else(
@@ -563,8 +576,9 @@ pub(crate) fn restore_from(
         |manifest| manifest.narrow(from, &spec.target),
     );
     if let Target::Tables(names) = &mut target {
-        names.extend_from_slice(&spec.job_options.later_tables);
+        names.extend_from_slice(&spec.resolved.later_tables);
     }
+    let (purpose, notes) = describe_job(&spec.job);
     LoggedRestore {
         job,
         target,
@@ -572,10 +586,11 @@ pub(crate) fn restore_from(
         databases: spec.renamed.clone(),
         tables: spec.tables.clone(),
         into_existing: spec.into_existing,
-        options: spec.options,
+        purpose,
+        options: spec.options(),
         part_size: ByteCount(part_limit(spec.part_size)),
-        job_options: spec.job_options.clone(),
-        notes: notes_of_restore(&spec.job_options),
+        resolved: spec.resolved.clone(),
+        notes,
         steps: layer_reader.activity.steps(),
     }
 }

@@ -30,7 +30,7 @@ pub(crate) async fn finish(
             digest: found.digest,
         });
     }
-    if !spec.job_options.purpose().is_test() {
+    if !context.grant.spec.is_restore_test() {
         let doing = format!("publishing the tables on member {name}");
         context
             .write(&doing, SOURCE_CALL_DEADLINE, source.publish(job))

@@ -15,7 +15,7 @@ use holdfast_format::Manifest;
 use holdfast_source::{LoggedRestore, LoggedSource, PromotionPreview};
 use holdfast_types::standby::{DatabaseIdentity, OLD_OPEN, Promotion};
 use holdfast_types::{
-    ErrorCode, Fault, MemberName, MovedDatabase, RestoreSpec, RowSum, Target, Timestamp,
+    ErrorCode, Fault, MemberName, MovedDatabase, RestoreJob, RestoreSpec, RowSum, Target, Timestamp,
 };
 use std::sync::Arc;
 
@@ -79,12 +79,18 @@ impl<'a> PromotionTask<'a> {
     }
 
     fn accepts(&self, name: &str) -> bool {
-        let accepted = &self.spec.job_options.accept;
+        let accepted = self.spec.options().accept;
         accepted.iter().any(|own| own == name)
     }
 
     fn names_time(&self) -> bool {
-        self.spec.job_options.promotion == Some(Promotion::Named)
+        matches!(
+            self.spec.job,
+            RestoreJob::Promotion {
+                promotion: Promotion::Named,
+                ..
+            }
+        )
     }
 
     /// Returns the database's name in the backup.

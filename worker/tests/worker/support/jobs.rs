@@ -2,11 +2,7 @@
 
 use holdfast_format::{Layer, ManifestEntry};
 use holdfast_proto::{Lease, LeaseReport, LeaseReportBody, SpanWork, Work};
-use holdfast_types::{
-    BackupSpec, ByteCount, Fault, Findings, Hlc, JobId, JobSpec, KeyRange, LayerPath, Locality,
-    ParentLayer, PlannedSpan, Position, Relation, RestoreMember, RestoreOptions, RestoreSpec,
-    RowCount, SealedBytes, SettledDatabase, SourceKind, Target, VerifySpec, Window,
-};
+use holdfast_types::{     BackupSpec, ByteCount, Fault, Findings, Hlc, JobId, JobSpec, KeyRange, LayerPath, Locality,     ParentLayer, PlannedSpan, Position, Relation, RestoreMember, RestoreSpec,     RowCount, SealedBytes, SettledDatabase, SourceKind, Target, VerifySpec, Window, };
 use std::collections::BTreeMap;
 
 use super::{Conversation, DATABASE, PART, World, at, backup, checkpoint, grant, key, member};
@@ -281,12 +277,12 @@ pub(crate) fn restore(layers: &[&CommittedLayer], as_of: Hlc) -> RestoreSpec {
         as_of: as_of.into(),
         renamed: BTreeMap::new(),
         tables: BTreeMap::new(),
-        options: RestoreOptions::default(),
         into_existing: false,
         execution_locality: Locality::default(),
         part_size: PART,
         encryption: None,
-        job_options: Default::default(),
+        job: Default::default(),
+        resolved: Default::default(),
     }
 }
 

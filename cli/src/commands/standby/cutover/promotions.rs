@@ -237,11 +237,11 @@ impl<'a> Promotions<'a> {
         for request in &self.requests {
             if let Some(time) = times.get(name_standby(request)) {
                 // The cutover has closed the old database, and will move its backups.
-                let mut options = request.options.clone().unwrap_or_default().read()?;
+                let mut options = request.read_options()?;
                 options.accept.push(OLD_OPEN.to_owned());
                 let request = v1::SubmitRestoreRequest {
                     as_of: time.to_string(),
-                    options: v1::JobOptions::of(options.values()),
+                    options: v1::JobOptions::of(&options),
                     ..request.clone()
                 };
                 let submitted = self.api.promote_standby(request).await;

@@ -21,7 +21,7 @@ pub(super) fn database_plan(
         system_id,
         timeline,
         log,
-        exclude: backup.job_options.exclude.clone(),
+        exclude: backup.options.exclude.clone(),
         is_exact: false,
         covered: Vec::new(),
         unreadable: None,

@@ -133,11 +133,11 @@ impl EarlyReadPlanner<'_> {
     }
 
     fn choose_comparisons(&self, tables: &[&CurrentTable], now: Timestamp) -> BTreeSet<Oid> {
-        let options = &self.backup.job_options;
+        let options = &self.backup.options;
         let Some(parent) = &self.window.parent else {
             return BTreeSet::new();
         };
-        if options.next_full.is_some() && !options.compare {
+        if self.backup.has_next_full && !options.compare {
             return BTreeSet::new();
         }
         let candidates = tables.iter().map(|table| {

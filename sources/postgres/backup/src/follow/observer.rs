@@ -20,7 +20,7 @@ use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_postgres_server::plugin::Plugin;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::query_rows;
-use holdfast_types::{Fault, Globals as Scope, Timestamp};
+use holdfast_types::{Fault, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ReadEnd;
@@ -69,7 +69,7 @@ pub(super) struct Observer {
     snapshots: SnapshotTaker,
     names: HoldNames,
     plugin: Plugin,
-    scope: Scope,
+    has_globals: bool,
     description: Description,
     /// The stored form of the description.
     encoded: Bytes,
@@ -98,14 +98,14 @@ impl Observer {
     pub(crate) fn new(
         base: &DatabaseCatalog,
         names: HoldNames,
-        scope: Scope,
+        has_globals: bool,
         ddl: DdlWatch,
     ) -> Self {
         Self {
             snapshots: SnapshotTaker::default(),
             names,
             plugin: base.plugin(),
-            scope,
+            has_globals,
             description: Description {
                 version: VERSION,
                 system_id: base.system_id,
@@ -410,9 +410,10 @@ impl Observer {
             .into_iter()
             .map(|database| (database.oid, database.name))
             .collect();
-        let globals = match self.scope {
-            Scope::Without => Globals::default(),
-            Scope::AsTarget | Scope::Only => Globals::capture(session).await?,
+        let globals = if self.has_globals {
+            Globals::capture(session).await?
+        } else {
+            Globals::default()
         };
         let has_large_objects = session.query_one(HAS_LARGE_OBJECTS, &[]).await?.get(0);
         let known = &mut self.description;

@@ -26,7 +26,7 @@ impl Follower {
 
     /// Opens a stream if the next round needs one, and closes it once none has for a while.
     pub(super) async fn choose_transport(&mut self, session: &Session) -> Result<(), Fault> {
-        let has_few_rounds = self.request.job_options.recovery_point >= Some(MIN_RECOVERY_POINT);
+        let has_few_rounds = self.request.options.recovery_point >= Some(MIN_RECOVERY_POINT);
         let mut needs_stream = self.is_hurried || self.was_written && !has_few_rounds;
         if !needs_stream {
             let slot = hold::state(session, self.feed.slot()).await?;

@@ -70,7 +70,7 @@ impl ChainComparison<'_> {
             // If the user has asked for a comparison, the stored sum is not used. The objects are
             // read instead, which also finds lost objects.
             if let Some(sum) = known
-                && !self.source.backup.job_options.compare
+                && !self.source.backup.options.compare
                 && is_unchanged
                 && evidence
                     .get(&oid)

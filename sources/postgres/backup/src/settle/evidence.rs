@@ -61,7 +61,7 @@ impl EvidenceReader<'_, '_> {
             .collect();
         let oids: Vec<_> = continued.iter().map(|entry| entry.layout.oid).collect();
         let sizes = system_catalog::sizes(&self.source.session, &oids).await?;
-        let is_requested = self.source.backup.job_options.compare;
+        let is_requested = self.source.backup.options.compare;
         // The sizes lack each table that was locked.
         let candidates = continued.iter().filter_map(|entry| {
             let oid = entry.layout.oid;
@@ -74,7 +74,7 @@ impl EvidenceReader<'_, '_> {
         });
         // Once a new full exists, tables get no more turns in this chain. The new chain would not
         // learn of a difference, and makes its own comparisons.
-        let has_turns = self.source.backup.job_options.next_full.is_none();
+        let has_turns = !self.source.backup.has_next_full;
         let turn = choose_turn(
             candidates
                 .filter(|table| has_turns || table.is_urgent)

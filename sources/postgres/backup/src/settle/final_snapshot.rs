@@ -17,7 +17,7 @@ use holdfast_postgres_server::layout::{Layout, Oid};
 use holdfast_postgres_server::plugin::Plugin;
 use holdfast_postgres_server::session::{LockBackoff, Purpose, Session};
 use holdfast_postgres_server::value_shape::{ValueShape, read_recorded_shapes};
-use holdfast_types::{ErrorCode, Fault, Globals as Scope, TargetIndex, Timestamp};
+use holdfast_types::{ErrorCode, Fault, TargetIndex, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -128,9 +128,10 @@ impl DatabaseSnapshot {
             stamps,
             definitions,
             facts: DatabaseFacts::capture(&session).await?,
-            globals: match source.backup.job_options.globals {
-                Scope::Without => Globals::default(),
-                Scope::AsTarget | Scope::Only => Globals::capture(&session).await?,
+            globals: if source.backup.options.globals {
+                Globals::capture(&session).await?
+            } else {
+                Globals::default()
             },
             matviews: MaterializedView::capture(&session).await?,
             expressions: expressions::capture(&session).await?,

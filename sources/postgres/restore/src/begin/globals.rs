@@ -4,7 +4,7 @@ use holdfast_postgres_schema::globals::GlobalStatement;
 use holdfast_postgres_server::session::{Session, sql_state};
 use holdfast_postgres_server::text_row::run;
 use holdfast_source::{LoggedRestore, Notes};
-use holdfast_types::{Fault, Globals};
+use holdfast_types::Fault;
 use std::collections::BTreeSet;
 
 use crate::RestoreServer;
@@ -48,7 +48,7 @@ pub async fn make_globals(
     }
     create_tablespaces(session, &plan.statements, notes).await?;
     // A user who restores only the roles sets the passwords next, so locked-out roles are not reported.
-    if restore.job_options.globals == Globals::Only {
+    if restore.options.globals_only {
         return Ok(Vec::new());
     }
     plan.passwordless.report_locked_out(server, notes).await

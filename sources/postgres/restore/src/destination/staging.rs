@@ -128,8 +128,8 @@ impl TableRestore {
             tables: Arc::new(tables),
             stages,
             options: PlanOptions {
-                owners: requested.owners,
-                rights: requested.grants,
+                owners: requested.rights.owners,
+                rights: requested.rights.grants,
                 publications: false,
                 subscriptions: false,
                 ..PlanOptions::default()

@@ -8,8 +8,9 @@ use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_postgres_server::text_row::run;
 use holdfast_postgres_state::TableCheck;
+use holdfast_source::RestorePurpose;
 use holdfast_source::{LayerReader, LoggedRestore, ShortfallKind};
-use holdfast_types::{Fault, KeyRange, RestorePurpose, RowSum};
+use holdfast_types::{Fault, KeyRange, RowSum};
 use std::collections::BTreeSet;
 
 use super::activation::activate_unless_copy;
@@ -222,7 +223,7 @@ impl<'a> DatabaseFinisher<'a> {
         )
         .await?;
         if is_whole && !new.is_test() && !self.restore.options.schema_only {
-            let has_owners = self.restore.options.owners;
+            let has_owners = self.restore.options.rights.owners;
             let notes = surroundings::list_notes(&session, &new.facts, has_owners).await;
             for note in notes.map_err(|fault| fault.context(CANNOT_FINISH))? {
                 reporter.warning(&note);
@@ -233,7 +234,7 @@ impl<'a> DatabaseFinisher<'a> {
             .report_recorded_shortfalls(&session, &reporter)
             .await?;
         self.restore.notes.check_shortfalls()?;
-        if self.restore.job_options.purpose() == RestorePurpose::Restore {
+        if self.restore.purpose == RestorePurpose::Restore {
             activate_unless_copy(
                 self.resources,
                 self.restore,
@@ -245,7 +246,7 @@ impl<'a> DatabaseFinisher<'a> {
             .boxed()
             .await?;
         }
-        new.run_own_sql(&self.restore.job_options.run_sql, &reporter)
+        new.run_own_sql(&self.restore.options.run_sql, &reporter)
             .boxed()
             .await?;
         check_no_crash(session).await?;
@@ -363,8 +364,7 @@ impl<'a> DatabaseFinisher<'a> {
         }
         let reporter = RestoreReporter::of(self.restore, &self.database.name);
         // The user may accept a table that differs. A test has nothing to keep.
-        let is_test =
-            self.restore.job_options.purpose().is_test() || self.restore.options.verify_data;
+        let is_test = self.restore.purpose.is_test() || self.restore.options.verify_data;
         let report = |kind: ShortfallKind, mismatch: Fault| {
             if is_test {
                 return Err(mismatch);

@@ -471,7 +471,7 @@ fn schema_statements(
         entry.id == id || is_annotation && entry.needs.contains(&id)
     });
     let mut own = only(own);
-    limit_rights(&mut own, restore.options.grants, exists);
+    limit_rights(&mut own, restore.options.rights.grants, exists);
     for entry in &mut own.entries {
         entry.owner = entry.owner.take().filter(|owner| exists(owner));
     }

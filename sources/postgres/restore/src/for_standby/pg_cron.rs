@@ -54,14 +54,14 @@ pub(crate) async fn check_job_scheduler(
     restore: &LoggedRestore,
     database: &SelectedDatabase,
 ) -> Result<Option<Finding>, Fault> {
-    if !restore.job_options.purpose().is_of_standby() || !has_extension(database)? {
+    if !restore.purpose.is_of_standby() || !has_extension(database)? {
         return Ok(None);
     }
     let Some((why, help)) = find_obstacle(server, &database.name).await? else {
         return Ok(None);
     };
     let object = format!("extension {PG_CRON}");
-    Ok(Some(if restore.job_options.promotion.is_some() {
+    Ok(Some(if restore.purpose.promotion().is_some() {
         Finding::refused(object, why).help(help)
     } else {
         Finding::blocks(object, why, help)

@@ -110,8 +110,8 @@ pub(crate) async fn restore_large_objects(
             Ok::<_, Fault>(ahead.upto(last).await?.map(|chunk| (chunk, ahead)))
         });
         let part = number.to_string();
-        let owners = restore.options.owners;
-        let grants = restore.options.grants;
+        let owners = restore.options.rights.owners;
+        let grants = restore.options.rights.grants;
         let own = own.boxed();
         load_large_objects(session, marks, &part, &objects, own, owners, grants).await?;
         // Skip the chunks that an earlier call restored.
@@ -228,7 +228,7 @@ pub fn for_roles(
     user: &str,
     options: &RestoreOptions,
 ) {
-    let is_spared = options.skip_missing_roles && !roles.contains(&object.owner);
+    let is_spared = options.rights.skip_missing_roles && !roles.contains(&object.owner);
     if is_spared {
         for grant in object.grants.iter_mut().flatten() {
             if grant.grantee.as_ref() == Some(&object.owner) {
@@ -240,6 +240,7 @@ pub fn for_roles(
     if let Some(given) = &mut object.grants {
         *given = of_roles(given, roles);
         // If the original owner does not become the owner, it does not get its owner privileges.
-        given.retain(|grant| options.owners || grant.grantee.as_ref() != Some(&object.owner));
+        given
+            .retain(|grant| options.rights.owners || grant.grantee.as_ref() != Some(&object.owner));
     }
 }

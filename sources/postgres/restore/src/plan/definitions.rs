@@ -7,8 +7,9 @@ use holdfast_postgres_schema::{
 };
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::provider::Provider;
+use holdfast_source::RestorePurpose;
 use holdfast_source::{LayerReader, LoggedRestore};
-use holdfast_types::{Fault, RestoreOptions, RestorePurpose};
+use holdfast_types::{Fault, RestoreOptions};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::placement::place_database;
@@ -57,7 +58,7 @@ pub async fn read_definitions(
 ) -> Result<DatabaseSchema, Fault> {
     let newest = database.newest()?;
     let options = &restore.options;
-    let is_test = restore.job_options.purpose().is_test();
+    let is_test = restore.purpose.is_test();
     let bytes = layer_reader
         .blob(newest.layer, &newest.catalog.schema)
         .await?;
@@ -66,7 +67,7 @@ pub async fn read_definitions(
     let chosen = database.chosen();
     let (mut made, mut differences) = select_definitions(archive.clone(), database, options)?;
     // The end of the restore gives the slots back, unless the original still uses them.
-    if restore.job_options.purpose() == RestorePurpose::Restore {
+    if restore.purpose == RestorePurpose::Restore {
         made.entries.iter_mut().for_each(Entry::remove_slot);
     }
     if let (Some(chosen), TargetDatabase::Existing(_)) = (&chosen, &database.into) {
@@ -93,19 +94,19 @@ pub async fn read_definitions(
     if let Some(prepared) = placement.prepared() {
         differences.extend(prepared.remove_from_archive(&mut made, &newest.catalog.facts));
     }
-    if restore.job_options.replace && !options.owners && !target.is_superuser {
+    if restore.options.replace && !options.rights.owners && !target.is_superuser {
         differences.extend(find_closed_tables(&made, target));
     }
     let exists = |role: &str| target.roles.contains(role);
     keep_rights(&mut made, newest.catalog.facts.server_major, target.major);
-    let missing_roles = limit_rights(&mut made, options.grants, exists);
+    let missing_roles = limit_rights(&mut made, options.rights.grants, exists);
     if !missing_roles.is_empty() {
         let roles = join_names(&missing_roles);
         let how = format!("left out for roles that do not exist: {roles}");
         differences.push(Finding::changed("rights", how));
     }
-    if options.skip_missing_roles {
-        let spared = spare_missing_roles(&mut made, options.owners, exists);
+    if options.rights.skip_missing_roles {
+        let spared = spare_missing_roles(&mut made, options.rights.owners, exists);
         differences.extend(spared);
     }
     let catalog = &newest.catalog;
@@ -119,14 +120,14 @@ pub async fn read_definitions(
         subset: made,
         options: PlanOptions {
             lookups,
-            owners: options.owners,
+            owners: options.rights.owners,
             lends_schemas: !target.is_superuser,
-            extension_owners: if options.owners && chosen.is_none() && !is_test {
+            extension_owners: if options.rights.owners && chosen.is_none() && !is_test {
                 list_extension_owners(&catalog.facts)
             } else {
                 BTreeMap::new()
             },
-            skip_missing_roles: options.skip_missing_roles,
+            skip_missing_roles: options.rights.skip_missing_roles,
             tablespaces: usable.collect(),
             publications: chosen.is_none(),
             subscriptions: chosen.is_none() && !is_test,
@@ -226,7 +227,9 @@ fn remove_forbidden(
             is_on_extension || entry.is_default_comment()
         }
         ("DEFAULT ACL", Some(role)) => {
-            !options.owners && target.roles.contains(role) && !target.member_of.contains(role)
+            !options.rights.owners
+                && target.roles.contains(role)
+                && !target.member_of.contains(role)
         }
         _ => false,
     };
@@ -240,7 +243,8 @@ fn remove_forbidden(
         "left out for roles that the restoring role is not a member of: {}",
         join_names(&strangers)
     );
-    (!strangers.is_empty() && options.grants).then(|| Finding::changed("default privileges", how))
+    (!strangers.is_empty() && options.rights.grants)
+        .then(|| Finding::changed("default privileges", how))
 }
 
 /// Keeps the definitions of what a restore selects. Also returns the differences that this causes.

@@ -14,7 +14,7 @@ use holdfast_postgres_server::provider::Provider;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::{query_rows, run};
 use holdfast_source::{LayerReader, LoggedRestore};
-use holdfast_types::{ErrorCode, Fault, Globals as Scope, Target};
+use holdfast_types::{ErrorCode, Fault, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
 const CONTEXT: &str = "cannot create roles";
@@ -52,13 +52,15 @@ pub(super) async fn plan(
 ) -> Result<(GlobalsPlan, Vec<Finding>), Fault> {
     let has_globals = match restore.target {
         Target::Source => true,
-        Target::Databases(_) => restore.options.owners && !restore.options.skip_missing_roles,
+        Target::Databases(_) => {
+            restore.options.rights.owners && !restore.options.rights.skip_missing_roles
+        }
         Target::Tables(_) => false,
     };
     let is_wanted = has_globals
-        && restore.job_options.globals != Scope::Without
+        && restore.options.globals
         && !restore.into_existing
-        && !restore.job_options.purpose().is_test();
+        && !restore.purpose.is_test();
     if !is_wanted {
         return Ok(Default::default());
     }
@@ -92,8 +94,7 @@ pub(super) async fn plan(
     share.remove_from_globals(&mut globals, &named.of_policies, &target.roles);
     prepared.retain(|name| globals.roles.iter().any(|role| role.name == *name));
     let mut joined = BTreeSet::new();
-    if !target.is_superuser && restore.options.owners && restore.job_options.globals != Scope::Only
-    {
+    if !target.is_superuser && restore.options.rights.owners && !restore.options.globals_only {
         joined = owners(selection, layer_reader).await?;
         joined.retain(|role| !target.member_of.contains(role) && !share.has_role(role));
     }

@@ -131,9 +131,7 @@ impl ObjectPlan<'_> {
     /// Summarises the restore in one line.
     fn summary(&self, restore: &LoggedRestore) -> String {
         let rows = match (restore.options.schema_only, restore.options.verify_data) {
-            (false, _) if !restore.job_options.customer.is_empty() => {
-                "with the rows of one customer"
-            }
+            (false, _) if !restore.options.customer.is_empty() => "with the rows of one customer",
             (false, _) => "with their rows",
             (true, false) => "without rows",
             (true, true) => "without rows, which are read and compared",
@@ -244,7 +242,7 @@ pub(crate) async fn check_restore(
         .roles_without_password
         .clone_from(&plan.globals.roles_without_password);
     check.missing_objects = plan.list_missing();
-    let notes = Notes::default().refusing(&restore.job_options.accept);
+    let notes = Notes::default().refusing(&restore.options.accept);
     plan.record_shortfalls(&notes)?;
     if let Err(fault) = notes.check_shortfalls() {
         let refusal = Finding::of_fault(CheckFinding::SHORTFALLS, fault)?;

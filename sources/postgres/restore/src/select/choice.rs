@@ -35,7 +35,7 @@ pub(crate) fn choose(
             .hint("list its contents with `holdfast backups show`")
         })
     };
-    let exclude = restore.job_options.exclude.read()?;
+    let exclude = restore.options.exclude.read()?;
     let databases: Vec<_> = match &restore.target {
         Target::Source => all.clone(),
         Target::Databases(names) => {
@@ -81,8 +81,8 @@ pub(super) fn choose_again(
         return Ok(choose_all(restore, later));
     };
     let database = &later.catalog.facts.name;
-    let options = &restore.job_options;
-    let patterns: Vec<&TableName> = options
+    let resolved = &restore.resolved;
+    let patterns: Vec<&TableName> = resolved
         .log_point
         .iter()
         .flat_map(|point| &point.patterns)
@@ -90,11 +90,11 @@ pub(super) fn choose_again(
     let mut own: Vec<_> = names.iter().collect();
     if restore.tables.is_empty() {
         // Without a given time, a table that is gone is meant too, and leads to an earlier state.
-        let is_at_time = options
+        let is_at_time = resolved
             .log_point
             .as_ref()
             .is_some_and(|point| !point.is_upper_bound)
-            && options
+            && resolved
                 .fallback
                 .as_ref()
                 .is_some_and(|fallback| fallback.request != TimeRequest::Latest);
@@ -105,7 +105,7 @@ pub(super) fn choose_again(
     let own: Vec<TableName> = own.cloned().collect();
     let choices = choose_tables(restore, &own, |_| Ok((later.catalog.database, later)))?;
 
-    let exclude = options.exclude.read()?;
+    let exclude = restore.options.exclude.read()?;
     let chosen: BTreeSet<Oid> = choices
         .iter()
         .flat_map(|(.., into)| into.tables().unwrap_or_default())
@@ -159,7 +159,7 @@ fn choose_tables<'a>(
     named: impl Fn(&DatabaseName) -> Result<(Oid, &'a LayerCatalog), Fault>,
 ) -> Result<DatabaseChoices, Fault> {
     let mut groups: BTreeMap<(Oid, String), Vec<StagedTable>> = BTreeMap::new();
-    let exclude = restore.job_options.exclude.read()?;
+    let exclude = restore.options.exclude.read()?;
     let mut taken: BTreeSet<(Oid, Oid)> = BTreeSet::new();
     let names: BTreeSet<&TableName> = names.iter().collect();
     let patterns: Vec<_> = names.iter().filter(|name| name.is_pattern()).collect();
@@ -232,7 +232,7 @@ fn choose_tables<'a>(
             }
         }
     }
-    let ending = restore.job_options.name_ending.as_deref();
+    let ending = restore.resolved.name_ending.as_deref();
     Ok(groups
         .into_iter()
         .map(|((oid, database), mut tables)| {

@@ -22,10 +22,10 @@ pub(super) async fn narrow_to_customer(
     layer_reader: &dyn LayerReader,
     scratch_dirs: &Arc<ScratchDirs>,
 ) -> Result<(), Fault> {
-    if restore.job_options.customer.is_empty() {
+    if restore.options.customer.is_empty() {
         return Ok(());
     }
-    let choice = restore.job_options.customer.read()?;
+    let choice = restore.options.customer.read()?;
     let database = choose_database(databases, &choice)?;
     restore.steps.begin("finding the customer's rows", 0, 0);
     let newest = database.newest()?;

@@ -80,7 +80,7 @@ impl LogRestore<'_> {
         };
         if let Some(point) = Box::pin(self.find_point(selected)).await? {
             // A test is of the newest layer, and only a point has sums to compare it with.
-            let is_better = match self.restore.job_options.scratch {
+            let is_better = match self.restore.purpose.test() {
                 Some(_) => point.stored.layers == selected.state.layers.len(),
                 None => point.stored.time > last.time,
             };
@@ -180,7 +180,7 @@ impl LogRestore<'_> {
         };
         // Only the log shows a change that was gone again by the next point.
         let is_in_log = !period.has_large_objects && catalog.unlogged_tables().next().is_none();
-        let is_enough = is_in_log || !self.restore.job_options.strict;
+        let is_enough = is_in_log || !self.restore.options.strict;
         Ok((is_enough && period.joins(state.time, time)).then_some(time))
     }
 
@@ -191,9 +191,9 @@ impl LogRestore<'_> {
         state: &EarlierState,
         gaps: &UnknownObjects,
     ) -> Result<Option<Finding>, Fault> {
-        let options = &self.restore.job_options;
-        let Some((fallback, requested)) = options.fallback.as_ref().zip(self.requested_time())
-        else {
+        let options = &self.restore.options;
+        let fallback = self.restore.resolved.fallback.as_ref();
+        let Some((fallback, requested)) = fallback.zip(self.requested_time()) else {
             return Ok(None);
         };
         let is_requested = match fallback.request {
@@ -215,7 +215,7 @@ impl LogRestore<'_> {
             dropped = Box::pin(self.check_dropped(selected, state.time)).await?;
         }
         // The log does not show writes to large objects, so it cannot excuse a state that must be current.
-        let is_of_standby = options.standby.is_some() || options.promotion.is_some();
+        let is_of_standby = self.restore.purpose.is_of_standby();
         let must_be_current = fallback.recovery_point == Millis(0) && !is_of_standby;
         let has_later_commits = !dropped.are_all
             && (must_be_current || Box::pin(self.has_commits_after(selected, state.time)).await?);

@@ -40,7 +40,7 @@ pub(crate) struct LogRestore<'a> {
 
 impl LogRestore<'_> {
     pub(super) fn is_upper_bound(&self) -> bool {
-        let point = self.restore.job_options.log_point.as_ref();
+        let point = self.restore.resolved.log_point.as_ref();
         point.is_some_and(|point| point.is_upper_bound)
     }
 
@@ -349,7 +349,7 @@ impl LogRestore<'_> {
         );
         self.restore.notes.add_time(reached);
         // The end of another database's log is no time that the user chose.
-        let point = self.restore.job_options.log_point.iter();
+        let point = self.restore.resolved.log_point.iter();
         if point
             .flat_map(|point| &point.segments)
             .any(|(.., id)| id.until == time)

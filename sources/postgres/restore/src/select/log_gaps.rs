@@ -12,7 +12,7 @@ use holdfast_postgres_schema::{Archive, Entry, PG_CLASS};
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_state::segment::SegmentState;
 use holdfast_source::{LayerReader, LoggedRestore};
-use holdfast_types::{Fault, Globals as Scope, TableName, Target};
+use holdfast_types::{Fault, TableName, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::unknown_objects::{list_naming_schemas, restored};
@@ -62,7 +62,7 @@ impl<'a> GapFinder<'a> {
             let databases = layer_reader.databases().into_iter();
             let missing = layer_reader.missing_databases().into_iter();
             source = Some(SourceParts {
-                globals: (restore.job_options.globals != Scope::Without).then_some(globals),
+                globals: (restore.options.globals).then_some(globals),
                 databases: databases.map(|id| split_relation_id(id).0).collect(),
                 missing: missing.map(|(name, _)| name).collect(),
             });
@@ -117,7 +117,7 @@ impl<'a> GapFinder<'a> {
         let base = &self.newest.catalog;
         let now = &state.description;
         let mut found: BTreeMap<String, String> = BTreeMap::new();
-        if self.restore.job_options.globals != Scope::Only {
+        if !self.restore.options.globals_only {
             let mut all = find_gaps(base, now)?;
             all.extend(more);
             for gap in all.into_iter().filter(|gap| self.matters(gap)) {
@@ -128,8 +128,7 @@ impl<'a> GapFinder<'a> {
             for name in self.new_matches(now)? {
                 found.entry(name).or_insert_with(|| NEW.to_owned());
             }
-            let needs_large_objects =
-                self.chosen.is_none() && self.restore.job_options.mask.is_none();
+            let needs_large_objects = self.chosen.is_none() && self.restore.options.mask.is_none();
             if needs_large_objects && (now.has_large_objects || base.large_objects.count > 0) {
                 found.insert("large objects".to_owned(), NOT_LOGGED.to_owned());
             }
@@ -153,16 +152,14 @@ impl<'a> GapFinder<'a> {
 
     /// Whether a database that no layer has is a shortfall of the job, instead of a gap.
     fn spares_new_databases(&self) -> bool {
-        let options = &self.restore.job_options;
-        options.fallback.is_some() && !options.strict && !options.purpose().is_test()
+        let restore = &self.restore;
+        restore.resolved.fallback.is_some() && !restore.options.strict && !restore.purpose.is_test()
     }
 
     /// Returns the new databases that a restore of the whole source goes on without.
     pub(super) fn find_spared_databases(&self, state: &SegmentState) -> Result<Vec<String>, Fault> {
         let mut new = self.find_new_databases(&state.description)?;
-        new.retain(|_| {
-            self.spares_new_databases() && self.restore.job_options.globals != Scope::Only
-        });
+        new.retain(|_| self.spares_new_databases() && !self.restore.options.globals_only);
         Ok(new)
     }
 
@@ -246,7 +243,7 @@ impl<'a> GapFinder<'a> {
     fn new_matches(&self, now: &Description) -> Result<Vec<String>, Fault> {
         let base = &self.newest.catalog;
         let database = &base.facts.name;
-        let point = self.restore.job_options.log_point.iter();
+        let point = self.restore.resolved.log_point.iter();
         let patterns: Vec<&TableName> = point.flat_map(|point| &point.patterns).collect();
         let left_out = base.left_out.exclude.read()?;
         let mut names = Vec::new();

@@ -5,8 +5,9 @@
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_layer::lineage::LayerCatalog;
 use holdfast_postgres_server::layout::Layout;
+use holdfast_source::RestorePurpose;
 use holdfast_source::{LoggedRestore, ShortfallKind};
-use holdfast_types::{RestorePurpose, TimeRequest, count_of, has_lost_most_rows};
+use holdfast_types::{TimeRequest, count_of, has_lost_most_rows};
 
 use super::SelectedDatabase;
 use crate::Finding;
@@ -18,7 +19,7 @@ impl SelectedDatabase {
     /// That is a shortfall of the newest state, and a note for a time that the user has chosen.
     pub(super) fn find_loss(&self, restore: &LoggedRestore) -> Option<Finding> {
         let is_for_use = matches!(
-            restore.job_options.purpose(),
+            restore.purpose,
             RestorePurpose::Restore | RestorePurpose::Promotion(_)
         );
         if !is_for_use || !restore.options.reads_rows() || self.state.log.is_none() {
@@ -55,7 +56,7 @@ impl SelectedDatabase {
             backup.catalog.ended_at,
             count_of(after, "row")
         );
-        let fallback = restore.job_options.fallback.as_ref();
+        let fallback = restore.resolved.fallback.as_ref();
         if fallback.is_none_or(|fallback| fallback.request != TimeRequest::Latest) {
             return Some(Finding::changed(OBJECT, what));
         }

@@ -19,11 +19,12 @@ pub(super) async fn plan_masks(
     databases: &mut [SelectedDatabase],
     layer_reader: &dyn LayerReader,
 ) -> Result<(), Fault> {
-    let Some(mask) = &restore.job_options.mask else {
+    let Some(rules) = &restore.options.mask else {
         return Ok(());
     };
-    let secret = mask
-        .secret
+    let secret = restore
+        .resolved
+        .mask_secret
         .ok_or_else(|| Fault::internal("the mask has no secret"))?;
     let names = join_names(databases.iter().map(|database| &database.name));
     let [database] = databases else {
@@ -55,7 +56,7 @@ pub(super) async fn plan_masks(
         .iter()
         .map(|entry| entry.layout.qualified_name())
         .collect();
-    let rules = MaskRules::parse(&mask.rules)?;
+    let rules = MaskRules::parse(rules)?;
     let plan = MaskPlan::new(
         &rules,
         tables,

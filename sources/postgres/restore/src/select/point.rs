@@ -62,7 +62,7 @@ impl LogRestore<'_> {
             fallback.request == TimeRequest::Latest
                 && chosen.any(|(_, own, named)| (*own, *named) == (database, segment))
         };
-        let fallback = self.restore.job_options.fallback.as_ref();
+        let fallback = self.restore.resolved.fallback.as_ref();
         let is_of_tables = matches!(self.restore.target, Target::Tables(_));
         if !is_of_tables && fallback.is_some_and(is_chosen_for_latest) {
             return None;

@@ -57,7 +57,7 @@ pub(super) async fn narrow_to_sample(
     databases: &mut [SelectedDatabase],
     layer_reader: &dyn LayerReader,
 ) -> Result<(), Fault> {
-    let Some(sample) = restore.job_options.sample else {
+    let Some(sample) = restore.purpose.test().and_then(|test| test.sample) else {
         return Ok(());
     };
     let all = measure_databases(databases, layer_reader).await?;

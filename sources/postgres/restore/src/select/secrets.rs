@@ -12,7 +12,7 @@ pub(super) const LEFT_OUT: &str = "left out of the copy";
 
 /// Whether a restore or an export is made for others.
 pub fn is_for_others(restore: &LoggedRestore) -> bool {
-    restore.job_options.mask.is_some() || !restore.job_options.customer.is_empty()
+    restore.options.mask.is_some() || !restore.options.customer.is_empty()
 }
 
 /// Removes the settings of applications and extensions. Tables that join a database bring no settings.

@@ -5,7 +5,7 @@ use holdfast_postgres_layer::catalog::{Partitions, RelationEntry};
 use holdfast_postgres_schema::{Archive, Entry, EntryId, Kind};
 use holdfast_postgres_server::layout::{Handling, Oid, WholeReason};
 use holdfast_source::{LayerReader, LoggedRestore, ShortfallKind};
-use holdfast_types::{ExclusionPatterns, Fault, Globals, Target};
+use holdfast_types::{ExclusionPatterns, Fault, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::secrets::is_for_others;
@@ -48,7 +48,7 @@ impl SkippedObjects {
         into: &TargetDatabase,
         layer_reader: &dyn LayerReader,
     ) -> Result<Self, Fault> {
-        let exclude = &restore.job_options.exclude;
+        let exclude = &restore.options.exclude;
         let patterns = exclude.read()?;
         let left_out = &newest.catalog.left_out;
         let mut without = Self::default();
@@ -63,7 +63,7 @@ impl SkippedObjects {
             .backup_patterns
             .clone_from(&left_out.exclude.table_data);
         let mut extensions = newest.catalog.facts.extensions.iter();
-        without.skips_cron = (restore.job_options.purpose().is_test() || is_for_others(restore))
+        without.skips_cron = (restore.purpose.is_test() || is_for_others(restore))
             && *into == TargetDatabase::New(None)
             && extensions.any(|extension| extension.name == PG_CRON);
         if !is_excluding && left_out.dependents.is_empty() && !without.skips_cron {
@@ -306,8 +306,8 @@ pub(crate) fn missing_databases(
     restore: &LoggedRestore,
     layer_reader: &dyn LayerReader,
 ) -> Result<Vec<Finding>, Fault> {
-    let options = &restore.job_options;
-    if restore.target != Target::Source || options.globals == Globals::Only {
+    let options = &restore.options;
+    if restore.target != Target::Source || options.globals_only {
         return Ok(Vec::new());
     }
     let exclude = options.exclude.read()?;
@@ -324,10 +324,10 @@ pub(crate) fn missing_databases(
 
 /// Notes the patterns that exclude nothing.
 pub(crate) fn note_unused(restore: &LoggedRestore, databases: &[SelectedDatabase]) {
-    if restore.job_options.globals == Globals::Only {
+    if restore.options.globals_only {
         return;
     }
-    let exclude = &restore.job_options.exclude;
+    let exclude = &restore.options.exclude;
     let is_used = |text: &&String| {
         databases
             .iter()

@@ -30,16 +30,11 @@ pub(super) async fn split(
     databases: &mut Vec<SelectedDatabase>,
     layer_reader: &dyn LayerReader,
 ) -> Result<(), Fault> {
-    let patterns = restore.job_options.read_first_tables()?;
+    let patterns = restore.options.read_first_tables()?;
     if patterns.is_empty() {
         return Ok(());
     }
-    let mut unused: Vec<_> = restore
-        .job_options
-        .first_tables
-        .iter()
-        .zip(&patterns)
-        .collect();
+    let mut unused: Vec<_> = restore.options.first_tables.iter().zip(&patterns).collect();
     for place in 0..databases.len() {
         let number = u32::try_from(databases.len()).unwrap_or(u32::MAX);
         let database = &mut databases[place];

@@ -113,7 +113,7 @@ pub(crate) async fn check_promotable(
         let message = format!("database {shown} is not a standby");
         return Err(Fault::precondition(message).hint("it may be promoted already"));
     };
-    check_delay(name, &position, restore.job_options.promotion)
+    check_delay(name, &position, restore.purpose.promotion())
 }
 
 /// Refuses to promote a delayed standby without a time: the latest state may contain the very accident against
@@ -198,7 +198,7 @@ impl<'a> LastStep<'a> {
             next.time,
         )
         .await?;
-        check_direction(position.time, next.time, self.restore.job_options.promotion)?;
+        check_direction(position.time, next.time, self.restore.purpose.promotion())?;
         for note in quiet.notes.take_all() {
             if note.is_problem {
                 self.restore

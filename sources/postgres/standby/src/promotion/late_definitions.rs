@@ -188,7 +188,7 @@ impl LateDefinitions {
     pub(crate) async fn add_rights(&self, restore: &LoggedRestore) -> Result<(), Fault> {
         let session = self.standby.session().await?;
         self.standby.set_raw_comment(&session).await?;
-        if restore.options.owners && !self.target.is_superuser {
+        if restore.options.rights.owners && !self.target.is_superuser {
             self.standby.give_to_owner(&session).await?;
         }
         let giving = self.standby.give_rights(&self.plan.rights, &self.reporter);
@@ -229,14 +229,14 @@ impl LateDefinitions {
     ) -> Result<Vec<RoleProblem>, Fault> {
         let session = self.standby.work_db.open().await?;
         let name = &database.name;
-        let options = restore.options;
+        let options = &restore.options;
         access::allow_writes(&session, name).await?;
         self.standby
             .set_properties(
                 &session,
                 name,
-                options.grants,
-                options.owners,
+                options.rights.grants,
+                options.rights.owners,
                 &self.reporter,
             )
             .boxed()

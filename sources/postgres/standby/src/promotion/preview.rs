@@ -58,7 +58,7 @@ impl PromotionPreview for StandbyPreview<'_> {
         }
         let maintenance = self.0.server.maintenance().await?;
         let quiet = LoggedRestore {
-            notes: Notes::default().refusing(&restore.job_options.accept),
+            notes: Notes::default().refusing(&restore.options.accept),
             ..restore.clone()
         };
         let planning = plan_restore(self.0, &quiet, &next.selection, &maintenance, layer_reader);

@@ -18,7 +18,7 @@ use holdfast_postgres::server::tuple::Tuple;
 use holdfast_postgres_testing::Server;
 use holdfast_source::{Change, LayerReader, LoggedBackup, LoggedRelation, LoggedSource, Notes};
 use holdfast_types::{
-    ByteCount, Fault, HoldId, JobId, JobOptions, KeyRange, Relation, SettledDatabase, Target,
+    BackupOptions, ByteCount, Fault, HoldId, JobId, KeyRange, Relation, SettledDatabase, Target,
 };
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -41,7 +41,7 @@ pub(crate) struct Job {
     pub(crate) partial: bool,
     pub(crate) hold: HoldId,
     pub(crate) settled: Vec<SettledDatabase>,
-    pub(crate) options: JobOptions,
+    pub(crate) options: BackupOptions,
     /// The notes from its backups.
     pub(crate) notes: Notes,
     pub(crate) work_files: Arc<MemoryWorkFiles>,
@@ -89,7 +89,7 @@ impl Job {
             partial: false,
             hold: HoldId(hold),
             settled: Vec::new(),
-            options: JobOptions::default(),
+            options: BackupOptions::default(),
             notes: Notes::default(),
             work_files: Arc::default(),
             random: StdRng::seed_from_u64(hold),
@@ -121,10 +121,11 @@ impl Job {
             work_files: self.work_files.clone(),
             history,
             part_size: ByteCount(256 << 10),
-            job_options: self.options.clone(),
+            options: self.options.clone(),
             notes: self.notes.clone(),
             steps: holdfast_source::Steps::default(),
             lost_commits: holdfast_source::LostCommitSink::default(),
+            has_next_full: false,
         }
     }
 

@@ -99,7 +99,7 @@ async fn a_partitioned_table_without_a_partition_is_refused_by_name() {
     let refused = refused.expect_err("half of its rows are missing");
     assert_eq!(refused.code, ErrorCode::NotCovered, "{refused}");
     assert!(refused.message.contains("public.low"), "{refused}");
-    restore.job_options.exclude.tables = vec!["public.low".to_owned()];
+    restore.options.exclude.tables = vec!["public.low".to_owned()];
     let restored = store.restore(&restorer(&server), &restore).await;
     restored.expect("restored");
     let rows = "SELECT count(*) FROM p WHERE id >= 1000";

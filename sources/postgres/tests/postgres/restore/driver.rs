@@ -11,8 +11,8 @@ use holdfast_source::{
     LoggedRestore, LoggedSource,
 };
 use holdfast_types::{
-    ByteCount, ErrorCode, Fault, HoldId, JobId, JobOptions, Position, Relation, RowCount, RowSum,
-    TableName, Target,
+    BackupOptions, ByteCount, ErrorCode, Fault, HoldId, JobId, Position, Relation, RowCount,
+    RowSum, TableName, Target,
 };
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ impl Chain {
         history: bool,
         during: impl FnMut(usize),
     ) {
-        let options = (history, JobOptions::default());
+        let options = (history, BackupOptions::default());
         self.backup_with(member, hold, target, options, during)
             .await;
     }
@@ -42,9 +42,9 @@ impl Chain {
         hold: u64,
         target: Target,
     ) {
-        let options = JobOptions {
+        let options = BackupOptions {
             publication: true,
-            ..JobOptions::default()
+            ..BackupOptions::default()
         };
         self.backup_with(member, hold, target, (false, options), |_| {})
             .await;
@@ -55,7 +55,7 @@ impl Chain {
         member: &PostgresMember,
         hold: u64,
         target: Target,
-        (history, job_options): (bool, JobOptions),
+        (history, options): (bool, BackupOptions),
         mut during: impl FnMut(usize),
     ) {
         let backup = LoggedBackup {
@@ -71,10 +71,11 @@ impl Chain {
                 .map(|_| Arc::new(Self(self.0.clone())) as Arc<dyn LayerReader>),
             history,
             part_size: PART,
-            job_options,
+            options,
             notes: holdfast_source::Notes::default(),
             steps: holdfast_source::Steps::default(),
             lost_commits: holdfast_source::LostCommitSink::default(),
+            has_next_full: false,
         };
         let layer = SharedLayer::default();
         let relations = member.begin(&backup).await.expect("a plan");

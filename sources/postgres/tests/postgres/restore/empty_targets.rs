@@ -2,7 +2,7 @@
 
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_source::{CheckLevel, LoggedRestore, LoggedSource};
-use holdfast_types::{ErrorCode, HoldId, JobId, RestoreOptions, TableName, Target};
+use holdfast_types::{ErrorCode, HoldId, JobId, RestoreOptions, Rights, TableName, Target};
 
 use crate::collection::Chain;
 use crate::restore::driver::LoadCounter;
@@ -33,8 +33,11 @@ async fn a_database_that_was_given_is_filled_and_emptied_again() {
     let worker = restorer_as(&server, "tenant", "plot");
     let restore = |job: u64, to: &str| LoggedRestore {
         options: RestoreOptions {
-            owners: false,
-            grants: false,
+            rights: Rights {
+                owners: false,
+                grants: false,
+                ..Rights::default()
+            },
             ..RestoreOptions::default()
         },
         ..renamed(job, &database, to, None)

@@ -53,7 +53,7 @@ async fn back_up_shop(server: &Server, hold: u64) -> (String, Chain) {
 fn with_first(job: u64, database: &str, tables: &[&str]) -> (String, LoggedRestore) {
     let name = format!("{database}_{job}");
     let mut restore = renamed(job, database, &name, None);
-    restore.job_options.first_tables = tables.iter().map(|table| (*table).to_owned()).collect();
+    restore.options.first_tables = tables.iter().map(|table| (*table).to_owned()).collect();
     (name, restore)
 }
 

@@ -330,7 +330,7 @@ impl RandomServer {
             into_existing: matches!(target, Target::Tables(_)),
             target,
             options: RestoreOptions::default(),
-            job_options: Default::default(),
+            options: Default::default(),
             part_size: PART,
             notes: Notes::default(),
             steps: Steps::default(),

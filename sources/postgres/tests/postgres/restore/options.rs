@@ -2,7 +2,7 @@
 
 use holdfast_postgres_testing::Server;
 use holdfast_source::{CheckLevel, LoggedRestore, LoggedSource, MemberCheck};
-use holdfast_types::{ErrorCode, HoldId, RestoreOptions, TableName, Target};
+use holdfast_types::{ErrorCode, HoldId, RestoreOptions, Rights, TableName, Target};
 
 use crate::collection::Chain;
 use crate::restore::driver::LoadCounter;
@@ -85,7 +85,10 @@ async fn what_belongs_to_roles_that_are_gone_is_refused_or_the_restoring_roles()
     // The restoring role owns everything, although the original owners exist.
     let name = format!("{database}_mine");
     let mine = RestoreOptions {
-        owners: false,
+        rights: Rights {
+            owners: false,
+            ..Rights::default()
+        },
         ..options()
     };
     let restore = with(renamed(2000, &database, &name, None), mine);
@@ -146,7 +149,10 @@ async fn what_belongs_to_roles_that_are_gone_is_refused_or_the_restoring_roles()
     );
 
     let skip = RestoreOptions {
-        skip_missing_roles: true,
+        rights: Rights {
+            skip_missing_roles: true,
+            ..Rights::default()
+        },
         ..options()
     };
     let restore = with(renamed(2002, &database, &name, None), skip);

@@ -4,7 +4,9 @@
 use holdfast_postgres::restore::Restorer;
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_source::{CheckLevel, LoggedRestore, LoggedSource, MemberCheck, Notes};
-use holdfast_types::{Hlc, HoldId, JobId, Position, RestoreOptions, TableName, Target, Timestamp};
+use holdfast_types::{
+    Hlc, HoldId, JobId, Position, RestoreOptions, Rights, TableName, Target, Timestamp,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::collection::Chain;
@@ -118,7 +120,8 @@ async fn a_dry_run_refuses_what_a_restore_refuses_and_both_make_nothing() {
         into_existing: true,
         options,
         part_size: PART,
-        job_options: Default::default(),
+        purpose: Default::default(),
+        resolved: Default::default(),
         notes: Notes::default(),
         steps: holdfast_source::Steps::default(),
     };
@@ -340,8 +343,11 @@ async fn a_dry_run_names_the_problems_that_the_restore_then_has() {
     let name = format!("{database}_weakly");
     let whole = LoggedRestore {
         options: RestoreOptions {
-            owners: false,
-            grants: false,
+            rights: Rights {
+                owners: false,
+                grants: false,
+                ..Rights::default()
+            },
             ..RestoreOptions::default()
         },
         ..renamed(3200, &database, &name, None)

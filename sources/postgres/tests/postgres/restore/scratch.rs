@@ -2,8 +2,9 @@
 
 use holdfast_postgres::backup::Limits;
 use holdfast_postgres_testing::{Options, Server};
+use holdfast_source::RestorePurpose;
 use holdfast_source::{LoggedRestore, LoggedSource};
-use holdfast_types::{ErrorCode, JobId, ScratchMark, Target};
+use holdfast_types::{ErrorCode, JobId, RestoreTest, ScratchMark, Target};
 use std::time::Duration;
 
 use crate::collection::Chain;
@@ -31,8 +32,12 @@ fn test_of(target: Target) -> LoggedRestore {
     let mut restore = renamed(JOB, "", "", None);
     restore.target = target;
     restore.databases.clear();
-    restore.options.skip_missing_roles = true;
-    restore.job_options.scratch = Some(ScratchMark::new(5));
+    restore.options.rights.skip_missing_roles = true;
+    restore.purpose = RestorePurpose::Test(RestoreTest {
+        scratch: ScratchMark::new(5),
+        sample: None,
+        is_private: false,
+    });
     restore
 }
 

@@ -2,7 +2,7 @@
 
 use holdfast_postgres_testing::Server;
 use holdfast_source::{LoggedRestore, LoggedSource, Notes, Steps};
-use holdfast_types::{HoldId, JobId, JobOptions, RestoreOptions, TableName, Target};
+use holdfast_types::{BackupOptions, HoldId, JobId, RestoreOptions, Rights, TableName, Target};
 use std::collections::BTreeMap;
 
 use crate::collection::Chain;
@@ -69,7 +69,8 @@ async fn tables_come_back_beside_the_living_ones_under_new_names() {
         into_existing: true,
         options: RestoreOptions::default(),
         part_size: PART,
-        job_options: Default::default(),
+        purpose: Default::default(),
+        resolved: Default::default(),
         notes: Notes::default(),
         steps: Steps::default(),
     };
@@ -142,7 +143,8 @@ async fn a_partitioned_table_brings_its_partitions() {
         into_existing: true,
         options: RestoreOptions::default(),
         part_size: PART,
-        job_options: Default::default(),
+        purpose: Default::default(),
+        resolved: Default::default(),
         notes: Notes::default(),
         steps: Steps::default(),
     };
@@ -218,7 +220,8 @@ async fn a_backup_of_a_partitioned_table_is_all_of_it() {
         into_existing: true,
         options: RestoreOptions::default(),
         part_size: PART,
-        job_options: Default::default(),
+        purpose: Default::default(),
+        resolved: Default::default(),
         notes: Notes::default(),
         steps: Steps::default(),
     };
@@ -271,7 +274,8 @@ async fn all_tables_of_a_schema_go_into_another_schema_and_another_database() {
         into_existing,
         options: RestoreOptions::default(),
         part_size: PART,
-        job_options: Default::default(),
+        purpose: Default::default(),
+        resolved: Default::default(),
         notes: Notes::default(),
         steps: Steps::default(),
     };
@@ -345,7 +349,8 @@ async fn foreign_keys_that_point_nowhere_are_refused_or_skipped_and_rights_are_f
             ..RestoreOptions::default()
         },
         part_size: PART,
-        job_options: Default::default(),
+        purpose: Default::default(),
+        resolved: Default::default(),
         notes: Notes::default(),
         steps: Steps::default(),
     };
@@ -394,7 +399,10 @@ async fn foreign_keys_that_point_nowhere_are_refused_or_skipped_and_rights_are_f
             target: Target::Databases(vec![database.clone()]),
             into_existing: false,
             options: RestoreOptions {
-                grants,
+                rights: Rights {
+                    grants,
+                    ..Rights::default()
+                },
                 ..RestoreOptions::default()
             },
             ..orders(job, &name, false)
@@ -431,9 +439,9 @@ async fn tables_get_free_names_together_with_their_partitions() {
     let restore = LoggedRestore {
         target: Target::Tables(names.to_vec()),
         into_existing: true,
-        job_options: JobOptions {
+        options: BackupOptions {
             name_ending: Some("_old".to_owned()),
-            ..JobOptions::default()
+            ..BackupOptions::default()
         },
         ..renamed(571, &database, &database, None)
     };

@@ -63,7 +63,7 @@ impl Closing<'_> {
         let task = self.task;
         let spec = task.spec;
         let notes = &task.restore.notes;
-        let Some(old) = &spec.job_options.old_server else {
+        let Some(old) = &spec.resolved.old_server else {
             self.check_silent().await?;
             return Ok(OldSide::Absent);
         };
@@ -179,7 +179,7 @@ impl Closing<'_> {
         }
         let dependents = database.check().await;
         let dependents = dependents.map_err(|fault| refuse_unclosable(&fault))?;
-        check_shortfalls(&dependents, &task.spec.job_options.accept)?;
+        check_shortfalls(&dependents, &task.spec.options().accept)?;
         for accepted in dependents {
             task.restore.notes.add(accepted.what);
         }
