@@ -80,12 +80,12 @@ impl ComparedTables {
     }
 
     fn add_table(&mut self, table: UndoTable) {
-        self.awaits_point |= table.awaits_point;
+        self.awaits_point |= table.verdict.awaits_point;
         if table.difference.counts.weight() > 0 || table.repair.has_statements() {
             self.tables.push(table);
         } else {
             self.has_unchanged = true;
-            self.shortfalls.extend(table.conversions);
+            self.shortfalls.extend(table.verdict.always);
         }
     }
 

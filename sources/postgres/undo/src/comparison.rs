@@ -33,7 +33,6 @@ use super::live_tables::LiveTable;
 use super::moves::{Commits, RowMoves};
 use super::own_keys::OwnKeys;
 use super::repairs::Repairs;
-use super::report::Remarks;
 use super::returned_columns::ReturnedColumn;
 use super::reversal::ReverseStep;
 use super::shortfalls::ShortfallKind;
@@ -44,6 +43,7 @@ use crate::difference::{
 };
 use crate::planner::merge_rules::AccidentPeriod;
 use crate::planner::row_marks::RowMarks;
+use crate::planner::verdict::Verdict;
 
 /// Why a table is not undone.
 pub(crate) enum Obstacle {
@@ -174,7 +174,7 @@ impl TableChanges<'_> {
     }
 
     /// Returns the table after the changes, if those are changes of rows.
-    fn find_last_layout(&self) -> Result<Option<&Layout>, Fault> {
+    pub(crate) fn find_last_layout(&self) -> Result<Option<&Layout>, Fault> {
         Ok(match self {
             Self::States(pair) => Some(&pair.relations()?[1].layout),
             Self::Steps(steps) => steps.stretches.0.last().map(TableStretch::layout),
@@ -326,7 +326,7 @@ async fn open_states<'a>(
 }
 
 /// Whether the changes may have added, removed or changed values of the columns that were dropped since.
-async fn may_concern_dropped(
+pub(crate) async fn may_concern_dropped(
     changes: &TableChanges<'_>,
     table: &UndoTable,
 ) -> Result<bool, Obstacle> {
@@ -416,14 +416,11 @@ impl UndoComparison<'_> {
         let has_key_change = changes.find_last_layout()?.is_some_and(|last| {
             live.is_original && last.is_tracked() && self.history.has_key_change(last, &since)
         });
-        let mut table = UndoTable {
+        let table = UndoTable {
             has_key_change,
             number: earlier.len(),
             stored: layout.clone(),
-            conversions: Vec::new(),
-            missed_migrations: Remarks::default(),
-            has_bulk_update: false,
-            awaits_point: false,
+            verdict: Verdict::default(),
             has_logged_undo: self.repairs.has_undo(layout.oid),
             returned_columns: ReturnedColumn::list(self.history, layout, &live, &columns),
             stale,
@@ -440,26 +437,7 @@ impl UndoComparison<'_> {
                 TableChanges::Lost(lost) => lost.has_rows,
             },
         };
-        if let Some(last) = changes.find_last_layout()? {
-            let truncated = changes
-                .expected()
-                .is_some_and(|counts| counts.truncations > 0);
-            Box::pin(self.check_later_rewrites(last, truncated, &mut table)).await?;
-            let replacement = self.find_replacement(last, &table.live).await?;
-            table.conversions.extend(replacement);
-        }
-        let moved = self.describe_moved_columns(&table);
-        if !moved.is_empty() && Box::pin(may_concern_dropped(changes, &table)).await? {
-            table.conversions.extend(moved);
-        }
-        table.has_bulk_update = Box::pin(self.has_bulk_update(&table)).await?;
-        table.missed_migrations.shortfalls =
-            Box::pin(self.describe_missed_migrations(&table)).await?;
-        if changes.find_last_layout()?.is_some() {
-            table = Box::pin(self.check_later_conversions(stored.history, layout, table)).await?;
-        }
-        self.name_deploys(&mut table).await?;
-        Ok(table)
+        Box::pin(self.judge_later_changes(changes, stored.history, table)).await
     }
 
     /// Finds the enum labels that were renamed since the rows were stored. Labels are followed by their OIDs, so

@@ -23,8 +23,8 @@ use tokio_postgres::types::Type;
 
 use super::checks::make_block;
 use super::later_writes::WriteFilter;
-use super::report::{Remarks, ask};
-use super::shortfalls::ShortfallKind;
+use super::report::ask;
+use super::shortfalls::{Remarks, ShortfallKind};
 use super::staging::StagedRows;
 use super::state_pairs::MAX_COMMIT_DELAY;
 use super::undone_changes::UndoneChanges;

@@ -7,9 +7,9 @@
 //! `later_rows`), or only look undone (`old_values`). The `planner` has the rules for those, without any I/O.
 //!
 //! The stored rows may not fit the database as it is now. What they depend on is repaired (`sequences`), or is a
-//! shortfall (`dependents`, `later_migrations`, `later_rewrites`, `later_conversions`, `mass_updates`,
-//! `derived_tables`, `only_copies`, `unnamed_deploys`, `unnamed_objects`, `successor`). An undo is all or nothing:
-//! each of its `shortfalls` stops it before it commits, unless the user has accepted that one by name.
+//! shortfall (`dependents`, `later_changes`, `only_copies`, `unnamed_deploys`, `unnamed_objects`, `successor`).
+//! An undo is all or nothing: each of its `shortfalls` stops it before it commits, unless the user has accepted that
+//! one by name.
 //!
 //! The undo of one `customer` drops all other rows before it sends any.
 //!
@@ -32,7 +32,6 @@ mod customer;
 mod deleted_parents;
 mod departures;
 mod dependents;
-mod derived_tables;
 mod difference;
 mod dropped_columns;
 mod dropped_tables;
@@ -40,9 +39,7 @@ mod earlier_undos;
 mod groups;
 mod large_objects;
 mod last_commits;
-mod later_conversions;
-mod later_migrations;
-mod later_rewrites;
+mod later_changes;
 mod later_rows;
 mod later_writes;
 mod left_out;
@@ -50,7 +47,6 @@ mod live_constraints;
 mod live_tables;
 mod lost_columns;
 mod lost_history;
-mod mass_updates;
 mod merge_statements;
 mod migrations;
 mod moves;
@@ -63,7 +59,6 @@ mod planned_undos;
 mod planner;
 mod preparation;
 mod repairs;
-mod replaced_tables;
 mod report;
 mod returned_columns;
 mod reversal;
@@ -113,6 +108,7 @@ use self::staging::StagedRows;
 use self::triggers::TriggerMode;
 use crate::difference::TableDifference;
 use crate::planner::merge_rules::AccidentPeriod;
+use crate::planner::verdict::Verdict;
 
 /// The ratio between the time for which an undo locks its rows and the time that a plan takes to compare
 /// them. BENCHMARKS.md has the measurement.
@@ -135,14 +131,7 @@ struct UndoTable {
     has_key_change: bool,
     /// Why the comparison is not exact.
     doubt: Option<Shortfall>,
-    /// The columns that a later migration may have converted or moved.
-    conversions: Vec<Shortfall>,
-    /// Whether a later deploy or a large transaction has updated the table, and so may have filled a new column.
-    has_bulk_update: bool,
-    /// What to report if rows are written, because a later migration may have changed the other rows.
-    missed_migrations: report::Remarks,
-    /// Whether the next complete point would show what a later migration has done.
-    awaits_point: bool,
+    verdict: Verdict,
     /// Whether the log shows that an earlier undo has written some of its rows.
     has_logged_undo: bool,
     /// The statements that bring back the columns that a migration has dropped or rewritten.

@@ -15,10 +15,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::moves::Commits;
 
-/// The longest time between a part of a migration and the migration's record.
+/// The longest time between a part of a migration and the migration's record. An index may take minutes to build, and
+/// two deploys are seldom closer.
 pub(crate) const MAX_DISTANCE: Millis = Millis(5 * 60_000);
 
-/// How long after the last part of a migration an ORM records it.
+/// How long after the last part of a migration an ORM records it. That is its next statement, so this only allows for
+/// a slow server.
 const MAX_RECORD_DELAY: Millis = Millis(10_000);
 
 /// The undone transactions that changed definitions or an ORM's record, and those around them.

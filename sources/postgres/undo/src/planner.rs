@@ -5,8 +5,8 @@
 //! the live row, because that must happen under the row's lock (`checks`).
 //!
 //! For each table, the planner decides whether the log can be trusted (`count_rules`), and which statements and
-//! values the undo needs (`actions`, `newer_columns`). It judges whether a column was converted since (`conversions`,
-//! `deploys`).
+//! values the undo needs (`actions`, `newer_columns`). From the `timeline` of later migrations and the other `evidence`, one
+//! `verdict` says whether the stored rows still fit. All its guesses are in `thresholds`.
 
 pub(crate) mod actions;
 pub(crate) mod cells;
@@ -14,6 +14,7 @@ pub(crate) mod conversions;
 pub(crate) mod count_rules;
 pub(crate) mod departure;
 pub(crate) mod deploys;
+pub(crate) mod evidence;
 mod json_merge;
 pub(crate) mod merge_rules;
 #[cfg(test)]
@@ -22,3 +23,6 @@ pub(crate) mod net_row;
 pub(crate) mod newer_columns;
 pub(crate) mod row_course;
 pub(crate) mod row_marks;
+pub(crate) mod thresholds;
+pub(crate) mod timeline;
+pub(crate) mod verdict;

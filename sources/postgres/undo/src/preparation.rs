@@ -22,7 +22,7 @@ use super::customer::narrow_to_customer;
 use super::departures::{Departures, describe_unseen};
 use super::earlier_undos::EarlierUndos;
 use super::large_objects::NamedObjects;
-use super::later_migrations::list_later_migrations;
+use super::later_changes::list_later_migrations;
 use super::later_rows::LaterRows;
 use super::live_constraints::read_foreign_keys;
 use super::moves::{Commits, RowMoves};

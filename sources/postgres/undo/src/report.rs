@@ -13,14 +13,14 @@ use holdfast_types::{ErrorCode, Fault, RowCount, Shortfall, count_of};
 use super::conflict_list::add_conflicts;
 use super::dropped_tables::ReturningTable;
 use super::live_constraints::RuleIndex;
-use super::mass_updates::count_most;
-use super::shortfalls::ShortfallKind;
+use super::shortfalls::{Remarks, ShortfallKind};
 use super::staging::text_of;
 use super::triggers::TriggerMode;
 use super::undone_changes::list;
 use super::writes::UndoAction;
 use super::{CONTEXT, UndoTable, UndoWork};
 use crate::planner::newer_columns::{ColumnFill, NewerColumn, follows_dropped_column};
+use crate::planner::thresholds::count_most;
 
 /// What the user can do about rows that were written again.
 const CONFLICT_REMEDY: &str = "the plan lists these rows; `--on-conflict overwrite` sets them back where the constraints allow it, and loses the later writes";
@@ -225,13 +225,6 @@ pub(crate) fn has_rows(table: &TableUndo) -> bool {
     table.rows.weight() + table.conflicts > 0
 }
 
-/// What the user is told about the rows that an undo writes.
-#[derive(Default)]
-pub(crate) struct Remarks {
-    pub(crate) notes: Vec<String>,
-    pub(crate) shortfalls: Vec<Shortfall>,
-}
-
 /// Some conflicts of one table that have the same reason.
 struct ConflictCount {
     text: String,
@@ -356,8 +349,7 @@ async fn check_target_rows(
         table
             .check_deleted_since(session, work, &mut remarks)
             .await?;
-        // A conversion may have given the wrong values their old look, so that no row is written.
-        remarks.shortfalls.extend_from_slice(&table.conversions);
+        remarks.shortfalls.extend_from_slice(&table.verdict.always);
         if rows.inserted + rows.updated == 0 {
             continue;
         }
@@ -367,10 +359,10 @@ async fn check_target_rows(
         }
         remarks
             .shortfalls
-            .extend_from_slice(&table.missed_migrations.shortfalls);
+            .extend_from_slice(&table.verdict.if_written.shortfalls);
         remarks
             .notes
-            .extend_from_slice(&table.missed_migrations.notes);
+            .extend_from_slice(&table.verdict.if_written.notes);
         table
             .check_sequences(session, work, rows.inserted, &mut remarks)
             .await?;

@@ -8,8 +8,8 @@ use holdfast_postgres_server::session::Session;
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
 
-use super::report::{Remarks, ask};
-use super::shortfalls::ShortfallKind;
+use super::report::ask;
+use super::shortfalls::{Remarks, ShortfallKind};
 use super::{UndoTable, UndoWork};
 
 /// Up to this distance, a sequence is advanced by taking its values, which can never set it back.

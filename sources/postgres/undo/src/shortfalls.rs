@@ -3,6 +3,13 @@
 use holdfast_types::Shortfall;
 use std::fmt::Display;
 
+/// What the user is told about the rows that an undo writes.
+#[derive(Debug, Default)]
+pub(crate) struct Remarks {
+    pub(crate) notes: Vec<String>,
+    pub(crate) shortfalls: Vec<Shortfall>,
+}
+
 /// The first part of a shortfall's name. The second part is a table, unless the variant says otherwise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ShortfallKind {

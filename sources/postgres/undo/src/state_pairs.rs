@@ -33,7 +33,7 @@ use super::undone_changes::{TableChanges, UndoneChanges, list, list_absent};
 use super::unpublished_tables::{enclose_period, list_unpublished};
 use crate::planner::count_rules::{CountsBetweenStates, explains_difference};
 
-/// By how much whole states may widen a period at either end.
+/// By how much whole states may widen a period at either end. A wider one would surprise who typed its minutes.
 const MAX_WIDENING: Millis = Millis(5 * 60_000);
 
 /// How long a commit may stay invisible, for example while it waits for a standby.

@@ -12,13 +12,14 @@ use holdfast_types::changes::TransactionSummary;
 use holdfast_types::undo::{Undo, UndoPlan};
 
 use super::UndoWork;
-use super::later_conversions::CONVERSION_REMEDY;
-use super::later_migrations::{describe_step, list_later_migrations};
+use super::later_changes::list_later_migrations;
 use super::migrations::list_steps;
 use super::moves::Commits;
 use super::orm_records::has_unseen_deploy;
 use super::shortfalls::ShortfallKind;
 use crate::planner::deploys::{MigrationKind, classify_migrations};
+use crate::planner::timeline::describe_step;
+use crate::planner::verdict::CONVERSION_REMEDY;
 
 /// The history of a database after the changes, in the former database and in its successor.
 pub(crate) struct Succession<'a> {

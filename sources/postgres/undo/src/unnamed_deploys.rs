@@ -8,14 +8,14 @@ use holdfast_types::undo::{Undo, UndoPart, UndoPlan};
 use std::collections::BTreeSet;
 
 use super::UndoWork;
-use super::later_migrations::describe_step;
 use super::later_writes::WriteFilter;
-use super::mass_updates::MIN_ROWS;
 use super::migrations::{MAX_DISTANCE, list_steps};
 use super::schema_work::{is_destructive, name_transaction};
 use super::shortfalls::ShortfallKind;
 use super::undone_changes::{UndoneChanges, list};
 use crate::planner::deploys::{MigrationKind, classify_migrations};
+use crate::planner::thresholds::MIN_ROWS;
+use crate::planner::timeline::describe_step;
 
 /// Whether the user has named each transaction of an undo.
 pub(crate) fn names_transactions(undo: &Undo) -> bool {

@@ -4,22 +4,8 @@
 //! just like those writes. So after a deploy, any column that has changed in many rows is in doubt.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 
-/// Fewer changed values show no rule.
-pub(crate) const MIN_ROWS: usize = 10;
-
-/// Statements count as a conversion if they have changed one in this many rows.
-pub(crate) const BULK_SHARE: usize = 10;
-
-/// A column has changed in many rows if it has in one of this many.
-const MANY_SHARE: usize = 50;
-
-/// The number of different values that count as varied.
-const MIN_VARIETY: usize = 3;
-
-/// The factors that counters and balances show after ordinary writes.
-const SMALL_CHANGE: Range<f64> = 0.85..1.15;
+use super::thresholds::{BULK_SHARE, MIN_ROWS, MIN_VARIETY, SMALL_CHANGE, count_many};
 
 /// A stored or live value. `None` is `NULL`.
 pub(crate) type Value<'a> = Option<&'a [u8]>;
@@ -44,51 +30,54 @@ pub(crate) struct ColumnSample<'a> {
 }
 
 /// What has become of a column's values.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Conversion<'a> {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Conversion {
     /// Numbers have changed by the same factor.
     Scaled,
     /// Statements have computed a value for each of many rows.
     Computed,
-    /// Statements have replaced these values in nearly all rows. That only concerns the rows that have one of them.
-    Replaced(BTreeSet<Value<'a>>),
+    /// Statements have replaced some values in nearly all rows, and the undo writes such a value.
+    Replaced,
     /// Many values have changed, in a way that the application may have caused too.
     Doubtful,
 }
 
-/// Returns how many of some rows are many.
-pub(crate) fn count_many(rows: usize) -> usize {
-    MIN_ROWS.min(rows.div_ceil(2)).max(rows / MANY_SHARE).max(1)
-}
-
 impl<'a> ColumnSample<'a> {
-    pub(crate) fn find_conversion(&self) -> Option<Conversion<'a>> {
+    /// `writes_any` says whether the undo writes one of some values.
+    pub(crate) fn find_conversion<E>(
+        &self,
+        writes_any: impl FnOnce(BTreeSet<Value<'a>>) -> Result<bool, E>,
+    ) -> Result<Option<Conversion>, E> {
+        let rows = self.live.len() as u64;
         // Rounding keeps the first digits of a factor.
         let by_factor = self.list_groups(|change| {
             let factor = change.factor?;
             (factor.is_normal() && !SMALL_CHANGE.contains(&factor)).then(|| format!("{factor:.2e}"))
         });
         if by_factor.iter().any(|group| is_varied(group)) {
-            return Some(Conversion::Scaled);
+            return Ok(Some(Conversion::Scaled));
         }
         let by_writer = self.list_groups(|change| Some(change.writer));
         let computed = by_writer.iter().filter(|group| is_varied(group));
-        if computed.map(Vec::len).sum::<usize>() * BULK_SHARE > self.live.len() {
-            return Some(Conversion::Computed);
+        if computed.map(Vec::len).sum::<usize>() as u64 * BULK_SHARE > rows {
+            return Ok(Some(Conversion::Computed));
         }
-        let mut replaced: BTreeMap<Value<'a>, usize> = BTreeMap::new();
+        let mut replaced: BTreeMap<Value<'a>, u64> = BTreeMap::new();
         for change in by_writer.iter().flatten() {
             *replaced.entry(change.old).or_default() += 1;
         }
         // Code from before a deploy may write the old value for a while.
         replaced.retain(|old, count| {
-            let left = self.live.iter().filter(|value| *value == old).count();
+            let left = self.live.iter().filter(|value| *value == old).count() as u64;
             *count >= MIN_ROWS && left * BULK_SHARE <= *count
         });
-        if !replaced.is_empty() {
-            return Some(Conversion::Replaced(replaced.into_keys().collect()));
-        }
-        (self.changed.len() >= count_many(self.live.len())).then_some(Conversion::Doubtful)
+        Ok(if replaced.is_empty() {
+            (self.changed.len() as u64 >= count_many(rows)).then_some(Conversion::Doubtful)
+        } else if writes_any(replaced.into_keys().collect())? {
+            Some(Conversion::Replaced)
+        } else {
+            Some(Conversion::Doubtful)
+        })
     }
 
     /// Groups the changed values by a key, and lists the groups that are large enough.
@@ -103,7 +92,9 @@ impl<'a> ColumnSample<'a> {
             }
         }
         let groups = groups.into_values();
-        groups.filter(|group| group.len() >= MIN_ROWS).collect()
+        groups
+            .filter(|group| group.len() as u64 >= MIN_ROWS)
+            .collect()
     }
 }
 
@@ -117,8 +108,9 @@ fn is_varied(changes: &[ChangedValue<'_>]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::convert::Infallible;
 
-    /// Judges 100 rows, given each row's old value, new value and writer.
+    /// Judges 100 rows, given each row's old value, new value and writer. The undo writes the value 1.
     fn judge(describe: impl Fn(u32) -> (u32, u32, u32)) -> String {
         let rows: Vec<_> = (1..=100).map(describe).collect();
         let bytes: Vec<_> = rows
@@ -137,7 +129,10 @@ mod tests {
                 });
             }
         }
-        format!("{:?}", sample.find_conversion())
+        let one = 1_u32.to_be_bytes();
+        let Ok(conversion) = sample
+            .find_conversion(|gone| Ok::<_, Infallible>(gone.contains(&Some(one.as_slice()))));
+        format!("{conversion:?}")
     }
 
     #[test]
@@ -147,7 +142,7 @@ mod tests {
         let in_batches = judge(|n| (1000 + n, 1007 + n, n / 20));
         assert_eq!(in_batches, "Some(Computed)");
         let with_straggler = judge(|n| (n % 4, if n % 4 == 1 && n > 1 { 9 } else { n % 4 }, 1));
-        assert_eq!(with_straggler, "Some(Replaced({Some([0, 0, 0, 1])}))");
+        assert_eq!(with_straggler, "Some(Replaced)");
     }
 
     #[test]
@@ -158,7 +153,9 @@ mod tests {
         let some_marked_as_read = judge(|n| (0, u32::from(n <= 80), 1));
         let touched_at_once = judge(|n| (n, 5000, 1));
         let restocked = judge(|n| (1000 + n, 1000 + n + u32::from(n <= 10) * 5, 1));
+        let another_value_replaced = judge(|n| (n % 4, if n % 4 == 2 { 9 } else { n % 4 }, 1));
         for verdict in [
+            another_value_replaced,
             counters,
             finished_jobs,
             balances,

@@ -11,10 +11,10 @@ use std::ops::RangeInclusive;
 use super::json_merge::merge_json;
 use super::row_marks::ColumnSet;
 
-/// How far the clocks of an application and its server may differ.
+/// How far the clocks of an application and its server may differ. Synchronised ones differ by far less.
 pub(crate) const CLOCK_SKEW: Millis = Millis(60_000);
 
-/// How long before its commit a transaction may have read the clock.
+/// How long before its commit a transaction may have read the clock. `now()` is its start, and a batch may run that long.
 pub(crate) const LONGEST_TRANSACTION: Millis = Millis(3_600_000);
 
 /// The offsets of time zones from UTC, in steps of [`ZONE_STEP`].

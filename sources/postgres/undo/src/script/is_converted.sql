@@ -2,7 +2,7 @@
   AND EXISTS (SELECT FROM {target} WHERE holdfast_applies AND holdfast_action <> 'delete')
   AND ({has_deploy} OR (
     SELECT sum(written) FILTER (WHERE writer IS NOT NULL AND written >= {MIN_ROWS}) * {BULK_SHARE} > sum(written)
-        OR sum(written) FILTER (WHERE writer IS NOT NULL) >= greatest({MIN_ROWS}, 0.9 * sum(written))
+        OR sum(written) FILTER (WHERE writer IS NOT NULL) >= greatest({MIN_ROWS}, sum(written) - sum(written) / {BULK_SHARE})
     FROM (
       SELECT CASE WHEN {is_recent} THEN xmin::text END AS writer, count(*) AS written
       FROM {sample}

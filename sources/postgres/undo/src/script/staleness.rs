@@ -8,9 +8,9 @@ use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::query_rows;
 use holdfast_types::Fault;
 
-use crate::later_conversions::SAMPLE_BYTES;
+use crate::later_changes::sample::SAMPLE_BYTES;
 use crate::orm_records::write_deploy_test;
-use crate::planner::conversions::{BULK_SHARE, MIN_ROWS};
+use crate::planner::thresholds::{BULK_SHARE, MIN_ROWS};
 use crate::staging::text_of;
 use crate::writes::fail_if;
 use crate::{CONTEXT, UndoTable};
@@ -69,7 +69,8 @@ impl UndoTable {
     }
 
     /// Returns the condition that rows are to be written, although a deploy has run since now, or later transactions
-    /// have written many rows in bulk, or nearly all rows.
+    /// have written many rows in bulk, or nearly all rows. A script cannot compare values, so it takes a loop over rows
+    /// for a migration only if that has left out less than a [`BULK_SHARE`].
     async fn write_conversion_test(&self, session: &Session) -> Result<String, Fault> {
         let next = "SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())";
         let next = read_value(session, next).await?.parse();

@@ -1,8 +1,4 @@
-//! Finds the columns whose values a later rewrite of their table has converted.
-//!
-//! `ALTER COLUMN amount TYPE bigint USING amount * 100` leaves no trace of its expression. So the undo compares the
-//! whole states around the rewrite. If every row has kept its value, the rewrite was a plain cast, and the stored
-//! values are right.
+//! Compares the whole states of a table around a later rewrite.
 
 use holdfast_postgres_history::availability::Availability::Available;
 use holdfast_postgres_history::chains::JoinedHistory;
@@ -16,29 +12,20 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::UndoTable;
-use super::columns::ColumnMatch;
-use super::comparison::UndoComparison;
-use super::live_tables::{LiveColumn, LiveTable};
-use super::shortfalls::ShortfallKind;
-use super::state_pairs::MAX_COMMIT_DELAY;
-use super::undone_changes::list;
+use crate::UndoTable;
+use crate::columns::ColumnMatch;
+use crate::comparison::UndoComparison;
 use crate::difference::{RowMarker, Side, TableDifference, TableState};
+use crate::live_tables::{LiveColumn, LiveTable};
+use crate::planner::evidence::{Rewrite, RewrittenValues};
 use crate::planner::row_marks::RowMarks;
+use crate::planner::timeline::Timeline;
+use crate::state_pairs::MAX_COMMIT_DELAY;
 
 /// A table in a whole state of one of the chains.
 struct StoredState<'a> {
     history: &'a DatabaseHistory<'a>,
     table: WholeTable,
-}
-
-/// What the rows around a rewrite show.
-enum Evidence {
-    Unchanged,
-    /// The values of these columns differ.
-    Changed(Vec<String>),
-    /// Too few values are known both before and after.
-    Nothing,
 }
 
 /// The rows before a rewrite. A column with a single value proves nothing, because `amount * 100` keeps a zero.
@@ -127,9 +114,9 @@ async fn compare_values(
     [before, after]: [&StoredState<'_>; 2],
     live: &LiveTable,
     altered: &[&LiveColumn],
-) -> Result<Evidence, Fault> {
+) -> Result<RewrittenValues, Fault> {
     let Ok(mut columns) = ColumnMatch::find([before.layout(), after.layout()], live, None) else {
-        return Ok(Evidence::Nothing);
+        return Ok(RewrittenValues::Unknown);
     };
     columns.retain(|column| {
         altered
@@ -137,7 +124,7 @@ async fn compare_values(
             .any(|live| live.column.attnum == column.attnum)
     });
     let (Some(earlier), Some(later)) = (before.open().await?, after.open().await?) else {
-        return Ok(Evidence::Nothing);
+        return Ok(RewrittenValues::Unknown);
     };
     let witnesses = Arc::new(Mutex::new(Witnesses::default()));
     let seen = Arc::clone(&witnesses);
@@ -152,7 +139,7 @@ async fn compare_values(
     let finding =
         TableDifference::find(&earlier, Some(&later), projection, Some(count_row), builder);
     let Available(difference) = Box::pin(finding).await? else {
-        return Ok(Evidence::Nothing);
+        return Ok(RewrittenValues::Unknown);
     };
     let counts = difference.counts;
     // A row with a converted key looks like a deletion and an insertion.
@@ -171,26 +158,26 @@ async fn compare_values(
         place.is_some_and(|place| witnesses.varied.contains(&place))
     };
     Ok(if !changed.is_empty() {
-        Evidence::Changed(changed)
+        RewrittenValues::Changed(changed)
     } else if witnesses.rows > counts.deleted && altered.iter().all(is_varied) {
-        Evidence::Unchanged
+        RewrittenValues::Unchanged
     } else {
-        Evidence::Nothing
+        RewrittenValues::Unknown
     })
 }
 
 impl UndoComparison<'_> {
-    /// Adds a shortfall to `table` unless its stored values are proved to fit the live table. `stored` is the table
-    /// after the changes, which have `truncated` it or not.
-    pub(crate) async fn check_later_rewrites(
+    /// `stored` is the table after the changes, which have `truncated` it or not.
+    pub(super) async fn find_rewrite(
         &self,
         stored: &Layout,
         truncated: bool,
-        table: &mut UndoTable,
-    ) -> Result<(), Fault> {
+        table: &UndoTable,
+        timeline: &Timeline<'_>,
+    ) -> Result<Option<Rewrite>, Fault> {
         let live = &table.live;
         if !live.is_original || live.file_node == stored.file_node {
-            return Ok(());
+            return Ok(None);
         }
         let since = self.period.since;
         let has_other_file = |state: &WholeState, entry: Option<&RelationEntry>| {
@@ -198,7 +185,7 @@ impl UndoComparison<'_> {
                 && entry.is_some_and(|entry| entry.layout.file_node != stored.file_node)
         };
         let [Some(before), _] = find_states(self.history, live.oid, &has_other_file).await? else {
-            return Ok(());
+            return Ok(None);
         };
         let is_written = |name: &str| {
             table.columns.place_of(name).is_some_and(|place| {
@@ -212,7 +199,7 @@ impl UndoComparison<'_> {
             .filter(|column| is_written(&column.column.name) && before.precedes_definition(column))
             .collect();
         if altered.is_empty() {
-            return Ok(());
+            return Ok(None);
         }
         let has_live_file = |state: &WholeState, entry: Option<&RelationEntry>| {
             since < state.time
@@ -222,51 +209,32 @@ impl UndoComparison<'_> {
         // A truncation gives the table a new file too. If the table still has that one, nothing has rewritten it.
         let has_truncated_file = |after: &StoredState<'_>| {
             let time = after.table.state.time;
-            let name = live.name.to_string();
-            let mut migrations = self.later_migrations.iter();
             time <= self.period.until.plus(MAX_COMMIT_DELAY)
                 && altered
                     .iter()
                     .all(|column| after.precedes_definition(column))
-                && !migrations.any(|step| step.time <= time && step.schema.contains_key(&name))
+                && !timeline.has_ddl_by(time)
         };
         if truncated && after.as_ref().is_some_and(has_truncated_file) {
-            return Ok(());
+            return Ok(None);
         }
-        let evidence = match &after {
+        let values = match &after {
             Some(after) => Box::pin(compare_values([&before, after], live, &altered)).await?,
-            None => Evidence::Nothing,
+            None => RewrittenValues::Unknown,
         };
-        // A key gets a wider type when its numbers run out. Other values would cut its rows off from their children.
         let is_widened_key = |column: &&LiveColumn| {
             let old = stored.column(column.column.attnum);
             table.key_names().any(|key| *key == column.column.name)
                 && old.is_some_and(|(_, old)| old.type_oid != column.column.type_oid)
         };
-        let name = &live.name;
-        let (what, remedy) = match evidence {
-            Evidence::Unchanged => return Ok(()),
-            Evidence::Nothing if after.is_some() && altered.iter().all(is_widened_key) => {
-                return Ok(());
-            }
-            Evidence::Changed(columns) => (
-                format!(
-                    "a later migration rewrote {name}, and the values of {} changed at that time",
-                    list(columns.iter())
-                ),
-                "restore the table beside the live one, and convert the rows as you copy them",
-            ),
-            Evidence::Nothing => (
-                format!(
-                    "a later migration may have rewritten {} of {name}, and no stored row shows how",
-                    list(altered.iter().map(|column| &column.column.name))
-                ),
-                "read the migration: without a USING expression, the rows are right",
-            ),
-        };
-        let shortfall = ShortfallKind::Unconverted.of(name, what, remedy);
-        table.conversions.push(shortfall);
-        table.awaits_point = after.is_none();
-        Ok(())
+        Ok(Some(Rewrite {
+            columns: altered
+                .iter()
+                .map(|live| live.column.name.clone())
+                .collect(),
+            values,
+            is_stored: after.is_some(),
+            has_only_keys: altered.iter().all(is_widened_key),
+        }))
     }
 }

@@ -1,7 +1,4 @@
-//! Finds the columns that somebody has converted with `UPDATE` while the rows of an undo were missing or wrong.
-//!
-//! For example, a script turns euros into cents in batches. No ORM records that, and no definition changes. So the undo
-//! samples the table's other rows, and compares those that were written since with their stored versions.
+//! Samples the rows that an undo does not write, and compares those that were written since with their stored versions.
 
 use futures::TryStreamExt;
 use holdfast_postgres_history::same_values::SameValues;
@@ -12,7 +9,7 @@ use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::visibility::is_recent_condition;
 use holdfast_postgres_server::copy::CopyReader;
 use holdfast_postgres_server::identifier::quote;
-use holdfast_postgres_server::layout::{Column, Layout};
+use holdfast_postgres_server::layout::Column;
 use holdfast_postgres_server::text_form::show_value;
 use holdfast_postgres_server::tuple::{Field, Tuple};
 use holdfast_postgres_state::StateTable;
@@ -21,21 +18,15 @@ use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio_postgres::types::Type;
 
-use super::UndoTable;
-use super::comparison::UndoComparison;
-use super::report::Remarks;
-use super::shortfalls::ShortfallKind;
-use super::undone_changes::list;
+use crate::UndoTable;
+use crate::comparison::UndoComparison;
 use crate::difference::{LEADING_COLUMNS, Projection, Side};
-use crate::planner::conversions::{
-    ChangedValue, ColumnSample, Conversion, MIN_ROWS, Value, count_many,
-};
+use crate::planner::conversions::{ChangedValue, ColumnSample, Value};
+use crate::planner::evidence::{ChangedColumn, Sample};
+use crate::planner::thresholds::count_many;
 
-/// How much of a table is sampled.
+/// How much of a table is sampled. That is thousands of rows, and each written one costs a lookup in the backup.
 pub(crate) const SAMPLE_BYTES: u64 = 1 << 20;
-
-/// What the user can do about rows that may have missed a conversion.
-pub(crate) const CONVERSION_REMEDY: &str = "if that concerns the undone rows, restore the table beside the live one, and convert them as you copy them";
 
 /// Wider rows are left out, so that the sample does not read much more than its pages.
 const MAX_ROW_BYTES: usize = 2000;
@@ -109,7 +100,7 @@ impl RowSample {
     }
 
     fn has_enough_written(&self) -> bool {
-        self.list_written().count() >= count_many(self.rows.len())
+        self.list_written().count() as u64 >= count_many(self.rows.len() as u64)
     }
 
     fn pick_column(&self, place: usize, column: &Column) -> ColumnSample<'_> {
@@ -192,81 +183,38 @@ impl UndoTable {
         Ok(())
     }
 
-    /// Describes the converted columns among those that the undo writes. Blocking.
-    fn describe_converted(
-        &self,
-        sample: &RowSample,
-        follows_deploy: bool,
-    ) -> Result<Remarks, Fault> {
-        let mut remarks = Remarks::default();
-        let name = &self.live.name;
-        let mut doubtful = Vec::new();
+    /// Lists the changed columns among those that the undo writes. Blocking.
+    fn list_changed(&self, sample: &RowSample) -> Result<Vec<ChangedColumn>, Fault> {
+        let mut changed = Vec::new();
+        if !sample.has_enough_written() {
+            return Ok(changed);
+        }
         for (place, column) in self.columns.columns.iter().enumerate() {
             let difference = &self.difference;
             if difference.counts.deleted == 0 && !difference.updated_columns.contains(&place) {
                 continue;
             }
-            let is_stamp = is_row_stamp(column);
-            let how = match sample.pick_column(place, column).find_conversion() {
-                Some(Conversion::Scaled) => "changed by the same factor",
-                Some(Conversion::Computed) => "were computed anew",
-                Some(Conversion::Replaced(gone))
-                    if !is_stamp && self.has_any_value(place, &gone, &sample.values)? =>
-                {
-                    "were replaced, and the undo writes some that hardly any other row still has"
-                }
-                Some(Conversion::Replaced(_) | Conversion::Doubtful) if !is_stamp => {
-                    doubtful.push(&column.name);
-                    continue;
-                }
-                _ => continue,
-            };
-            let what = format!(
-                "in other rows of {name}, the values of {} {how}",
-                column.name
-            );
-            remarks
-                .shortfalls
-                .push(ShortfallKind::Unconverted.of(name, what, CONVERSION_REMEDY));
+            let conversion = sample
+                .pick_column(place, column)
+                .find_conversion(|gone| self.has_any_value(place, &gone, &sample.values))?;
+            changed.extend(conversion.map(|conversion| ChangedColumn {
+                name: column.name.clone(),
+                is_row_stamp: is_row_stamp(column),
+                conversion,
+            }));
         }
-        if doubtful.is_empty() {
-            return Ok(remarks);
-        }
-        let change = format!(
-            "many other rows of {name} have new values of {}",
-            list(doubtful.into_iter())
-        );
-        if follows_deploy {
-            let what = format!("a deploy has run migrations since, and {change}");
-            remarks
-                .shortfalls
-                .push(ShortfallKind::Unconverted.of(name, what, CONVERSION_REMEDY));
-        } else {
-            remarks.notes.push(format!(
-                "{change}; the undone rows get the values that they had"
-            ));
-        }
-        Ok(remarks)
+        Ok(changed)
     }
 }
 
 impl UndoComparison<'_> {
-    /// Adds a shortfall to `table` for each column whose values seem converted in the other rows. `stored` is the table
-    /// before the changes.
-    pub(crate) async fn check_later_conversions(
+    /// The table is handed through, because its rows are read on a blocking thread.
+    pub(super) async fn take_sample(
         &self,
         history: &DatabaseHistory<'_>,
-        stored: &Layout,
-        table: UndoTable,
-    ) -> Result<UndoTable, Fault> {
-        // Another shortfall has the migration already.
-        let is_named =
-            !table.conversions.is_empty() || !table.missed_migrations.shortfalls.is_empty();
-        if !self.is_same || !table.writes_old_rows() || is_named {
-            return Ok(table);
-        }
+        mut table: UndoTable,
+    ) -> Result<(UndoTable, Sample), Fault> {
         let env = history.chain.scratch_dirs.env();
-        let mut table = table;
         let mut compared = None;
         if table.live.is_original && table.columns.has_key() && table.repair.is_empty() {
             let mut sample = self.read_live_sample(history, &table).await?;
@@ -274,28 +222,16 @@ impl UndoComparison<'_> {
                 let removing = move || table.remove_own_rows(&mut sample).map(|()| (table, sample));
                 (table, sample) = env.blocking(removing).await?;
             }
-            compared = Box::pin(self.add_stored_rows(history, stored, &table, sample)).await?;
+            compared = Box::pin(self.add_stored_rows(history, &table, sample)).await?;
         }
-        if compared
-            .as_ref()
-            .is_none_or(|sample| sample.rows.len() < MIN_ROWS)
-        {
-            let shortfall = self.describe_mass_update(&table).await?;
-            table.missed_migrations.shortfalls.extend(shortfall);
-        }
-        let Some(sample) = compared.filter(RowSample::has_enough_written) else {
-            return Ok(table);
+        let listing = move || {
+            let (rows, columns) = match &compared {
+                Some(sample) => (sample.rows.len() as u64, table.list_changed(sample)?),
+                None => (0, Vec::new()),
+            };
+            Ok((table, Sample::Taken { rows, columns }))
         };
-        let follows_deploy = self.find_last_record(&table).is_some();
-        let judging = move || {
-            let mut remarks = table.describe_converted(&sample, follows_deploy)?;
-            remarks
-                .shortfalls
-                .append(&mut table.missed_migrations.shortfalls);
-            table.missed_migrations = remarks;
-            Ok(table)
-        };
-        env.blocking(judging).await
+        env.blocking(listing).await
     }
 
     async fn read_live_sample(
@@ -321,7 +257,7 @@ impl UndoComparison<'_> {
         let measure =
             |name: &String| format!("coalesce(pg_catalog.pg_column_size({}), 0)", quote(name));
         let sql = format!(
-            include_str!("later_conversions/sample.sql"),
+            include_str!("sample.sql"),
             columns = columns.iter().map(select).collect::<Vec<_>>().join(", "),
             is_later = format_args!(
                 "{is_recent} AND NOT {}",
@@ -362,13 +298,13 @@ impl UndoComparison<'_> {
     async fn add_stored_rows(
         &self,
         history: &DatabaseHistory<'_>,
-        stored: &Layout,
         table: &UndoTable,
         sample: RowSample,
     ) -> Result<Option<RowSample>, Fault> {
         if !sample.has_enough_written() {
             return Ok(Some(sample));
         }
+        let stored = &table.stored;
         let cut = Cut::Position(self.commits.range.start);
         let Some(states) = history.select_at(cut, &|own| own.oid == stored.oid).await? else {
             return Ok(None);
