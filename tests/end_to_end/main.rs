@@ -49,6 +49,7 @@ mod server_address;
 mod sql;
 mod standby;
 mod stores;
+mod submissions;
 mod surroundings;
 mod undo;
 mod upgrade;

@@ -1,6 +1,6 @@
-//! Opens all that release 0.6.0 stores: `tests/compat/cluster-0.6.0.tar.gz`.
+//! Opens all that each release stores: `tests/compat/cluster-RELEASE.tar.gz`.
 //!
-//! That release wrote it as `holdfast start --single`, with keys of full strength, between two servers of
+//! Each release wrote its archive as `holdfast start --single`, with keys of full strength, between two servers of
 //! PostgreSQL 15. Every address leads through `/proc/self/cwd`, so the cluster works in any directory.
 //!
 //! | entry | is |
@@ -9,17 +9,18 @@
 //! | `cluster` | the coordinator's directory, after `kill -9` |
 //! | `spare.sql` | `pg_dumpall` of the source `spare`, without the role `postgres` |
 //!
-//! Its history:
+//! Their history, as far as a release has the feature:
 //!
-//! 1. The operator `ann` is added, and the schedule `nightly`, with `--keep 2555d --keep-yearly 10`.
+//! 1. The operator `ann` is added, and the schedule `nightly`, with `--keep 2555d` and a recovery point.
 //! 2. A full has 100 `orders`, a line in the keyless table `notes`, and a large object.
 //! 3. Incrementals have ten paid orders, and the new column `gift`. A restore test passes.
 //! 4. A setting is set 10,000 times, so that the coordinator takes a snapshot. All that follows is only in its log.
 //! 5. The standby `shop` is added on `spare`.
 //! 6. 20 orders become gifts, and `notes` gets a second line. The point `gifts` follows.
-//! 7. Transaction 740 deletes 50 orders. The point `accident` follows, and then the undo, as transaction 745.
-//! 8. The standby is paused. Order 101 is inserted, and the point `last` follows. The viewer `bob` is added.
-//! 9. A restore of `accident` as `resumed` is paused after it has created its tables.
+//! 7. A transaction deletes 50 orders. In 0.6.0, the point `accident` follows. The deletion is undone.
+//! 8. The standby is paused. Order 101 is inserted, and the point `last` or an incremental follows. The viewer `bob`
+//!    is added.
+//! 9. A restore of `accident`, or else of the newest state, is paused after it has created the tables of `resumed`.
 //! 10. The server of `shop` is lost.
 
 use holdfast_postgres_testing::{Options, Server, Version};
@@ -32,15 +33,19 @@ const CONTENTS: &str = "SELECT count(*), count(*) FILTER (WHERE state = 'paid'),
     (SELECT count(*) FROM notes), encode(lo_get(7000), 'escape') FROM orders";
 const NEWEST: &str = "101|10|20|2|invoice";
 const AFTER_ACCIDENT: &str = "50|0|20|2|invoice";
-const PAUSED_RESTORE: u64 = 1_886_568_702_779_054_047;
 
-/// Unpacks the archive beside a fresh server, which becomes `spare`.
-fn unpack() -> ShopServer {
+/// The first releases with some features, by their second number.
+const ROLES: u8 = 2;
+const POINTS_AND_UNDO: u8 = 3;
+const STANDBYS: u8 = 4;
+
+/// Unpacks an archive beside a fresh server, which becomes `spare`.
+fn unpack(release: u8) -> ShopServer {
     let spare = ShopServer {
         server: Server::start(Options::of(Version::V15)),
         directory: TestDirectory::create(),
     };
-    let archive = workspace_path("tests/compat/cluster-0.6.0.tar.gz");
+    let archive = workspace_path(&format!("tests/compat/cluster-0.{release}.0.tar.gz"));
     let sockets = spare.server.directory();
     let line = format!(
         "tar --no-same-owner -xf '{}' && mkdir spare && ln -s '{}/.s.PGSQL.{}' spare/.s.PGSQL.5432 &&
@@ -54,22 +59,22 @@ fn unpack() -> ShopServer {
     spare
 }
 
-fn check_collection(spare: &ShopServer) {
+fn check_collection(spare: &ShopServer, release: u8) {
     let run = |line: &str| spare.types(&format!("holdfast {line} --passphrase-file key"));
     run("verify ./c").assert_ok();
-    assert_ends(&run("changes ./c --since 2027-01-01"), 0, " 740 ");
-    let report = "holdfast backups report ./c --since 2027-01-01 --until 2027-01-08";
-    assert_ends(&spare.types(report), 0, "1 passed");
-    for (point, expected) in [("gifts", "100|10|20|2|invoice"), ("latest", NEWEST)] {
-        run(&format!("restore ./c --to $SERVER/{point} --as-of {point}")).assert_ok();
-        assert_eq!(spare.server.psql(point, CONTENTS), expected, "{point}");
+    run("restore ./c --to $SERVER/newest").assert_ok();
+    assert_eq!(spare.server.psql("newest", CONTENTS), NEWEST);
+    if release >= POINTS_AND_UNDO {
+        assert_ends(&run("changes ./c --since 2027-01-01"), 0, "50 deleted");
+        run("restore ./c --to $SERVER/gifts --as-of gifts").assert_ok();
+        assert_eq!(spare.server.psql("gifts", CONTENTS), "100|10|20|2|invoice");
     }
 }
 
-#[test]
-fn the_collection_the_standby_and_the_coordinator_of_the_last_release_go_on() {
-    let spare = unpack();
-    check_collection(&spare);
+/// `resumed` is what the paused restore must give.
+fn check_release(release: u8, paused_restore: u64, resumed: &str) -> ShopServer {
+    let spare = unpack(release);
+    check_collection(&spare, release);
 
     let address = format!("127.0.0.1:{}", free_port());
     let start = format!(
@@ -95,9 +100,15 @@ fn the_collection_the_standby_and_the_coordinator_of_the_last_release_go_on() {
 
     // It required no login. Now it does, and its jobs keep their directories.
     assert_ends(&run_as("", "holdfast status"), 9, "authentication");
-    assert_ends(&run("schedule show nightly"), 0, "2555d and 10 yearly");
+    let keep = if release == 6 {
+        "2555d and 10 yearly"
+    } else {
+        "2555d"
+    };
+    assert_ends(&run("schedule show nightly"), 0, keep);
     run("cert show-ca >ca.crt").assert_ok();
     for (user, role) in [("ann", "operator"), ("bob", "viewer")] {
+        let role = if release >= ROLES { role } else { "admin" };
         let line = format!(
             "echo 'the password of {user}' | holdfast login {user} --ca-file ca.crt --password-file - && holdfast whoami"
         );
@@ -105,9 +116,12 @@ fn the_collection_the_standby_and_the_coordinator_of_the_last_release_go_on() {
         assert_ends(&login, 0, role);
     }
 
-    run(&format!("job resume {PAUSED_RESTORE}")).assert_ok();
-    run(&format!("job watch {PAUSED_RESTORE}")).assert_ok();
-    assert_eq!(spare.server.psql("resumed", CONTENTS), AFTER_ACCIDENT);
+    run(&format!("job resume {paused_restore}")).assert_ok();
+    run(&format!("job watch {paused_restore}")).assert_ok();
+    assert_eq!(spare.server.psql("resumed", CONTENTS), resumed);
+    if release < STANDBYS {
+        return spare;
+    }
 
     // A standby that had to be built again would have other files.
     let file = "SELECT pg_relation_filenode('customers')";
@@ -117,4 +131,37 @@ fn the_collection_the_standby_and_the_coordinator_of_the_last_release_go_on() {
     assert_eq!(spare.sql(CONTENTS), NEWEST);
     let insert = "INSERT INTO orders (customer) VALUES (1) RETURNING id > 101";
     assert_eq!(spare.sql(insert), "t");
+    spare
+}
+
+#[test]
+fn all_that_release_0_1_stored_goes_on() {
+    check_release(1, 1_886_856_156_167_540_736, NEWEST);
+}
+
+#[test]
+fn all_that_release_0_2_stored_goes_on() {
+    check_release(2, 1_886_856_201_242_677_248, NEWEST);
+}
+
+#[test]
+fn all_that_release_0_3_stored_goes_on() {
+    check_release(3, 1_886_856_642_099_679_232, NEWEST);
+}
+
+#[test]
+fn all_that_release_0_4_stored_goes_on() {
+    check_release(4, 1_886_856_654_144_679_959, NEWEST);
+}
+
+#[test]
+fn all_that_release_0_5_stored_goes_on() {
+    check_release(5, 1_886_856_654_236_457_725, NEWEST);
+}
+
+#[test]
+fn all_that_release_0_6_stored_goes_on() {
+    let spare = check_release(6, 1_886_568_702_779_054_047, AFTER_ACCIDENT);
+    let report = "holdfast backups report ./c --since 2027-01-01 --until 2027-01-08";
+    assert_ends(&spare.types(report), 0, "1 passed");
 }
