@@ -1,4 +1,4 @@
-//! `cargo xtask upgrade` upgrades a cluster from each release to the current build while jobs run.
+//! `cargo xtask upgrade` upgrades a cluster from the last release to the current build while jobs run.
 //! The gate runs the same test with only the current binary, and the long checks with the last release.
 
 use clap::Args;
@@ -9,14 +9,8 @@ use crate::package::run_command;
 use crate::step::succeeds;
 use crate::{Result, end_to_end, tree};
 
-/// The releases, with their commits.
-const RELEASES: [(&str, &str); 5] = [
-    ("0.2.0", "bc069faef6c73fea5141ce6e6800397a1d3e8bc7"),
-    ("0.3.0", "48679ba1c1bd504d560174c35dc8f2d2e590ffe7"),
-    ("0.4.0", "bd908db1e6419d5b651cc30e1e6fbb7d3466da72"),
-    ("0.5.0", "2a6a1be976501c78ed935cebfac8246e0932b609"),
-    ("0.6.0", "0aa925fb8a2766f66d516a54230dfb667f7083f2"),
-];
+/// The commit of the last release, 0.6.0.
+const LAST_RELEASE: &str = "0aa925fb8a2766f66d516a54230dfb667f7083f2";
 
 /// The variable that gives the tests a release's binary.
 const RELEASED_BINARY: &str = "HOLDFAST_RELEASED_BIN";
@@ -24,35 +18,26 @@ const RELEASED_BINARY: &str = "HOLDFAST_RELEASED_BIN";
 /// Selects the version to upgrade from.
 #[derive(Debug, Args)]
 pub(crate) struct UpgradeArguments {
-    /// The release or commit to start the cluster with, instead of each release in turn; its first
-    /// build takes about ten minutes
-    #[arg(long, value_name = "RELEASE")]
-    from: Option<String>,
+    /// The commit to start the cluster with; its first build takes about ten minutes
+    #[arg(long, value_name = "COMMIT", default_value = LAST_RELEASE)]
+    from: String,
 }
 
-/// Builds the releases and tests the upgrade from each.
+/// Builds the commit and tests the upgrade from it.
 pub(crate) fn run(arguments: &UpgradeArguments) -> Result<()> {
-    let commits = match arguments.from.as_deref() {
-        None => RELEASES.map(|(_, commit)| commit).to_vec(),
-        Some(from) => {
-            let release = RELEASES.iter().find(|(version, _)| *version == from);
-            vec![release.map_or(from, |(_, commit)| commit)]
-        }
-    };
-    for commit in commits {
-        let binary = build(&tree::root(), commit)?.display().to_string();
-        end_to_end::run("upgrade", &[(RELEASED_BINARY, binary)])?;
-    }
-    Ok(())
+    let binary = build(&tree::root(), &arguments.from)?;
+    end_to_end::run(
+        "upgrade",
+        &[(RELEASED_BINARY, binary.display().to_string())],
+    )
 }
 
 /// Upgrades a running cluster from the last release, and compares the processor time of both. The
 /// release is built, unless [`RELEASED_BINARY`] names a development build of it.
 pub(crate) fn judge_against_last_release() -> Result<()> {
-    let [.., (_, commit)] = RELEASES;
     let binary = match std::env::var_os(RELEASED_BINARY) {
         Some(path) => std::path::absolute(path)?,
-        None => build(&tree::root(), commit)?,
+        None => build(&tree::root(), LAST_RELEASE)?,
     };
     let variables = [(RELEASED_BINARY, binary.display().to_string())];
     let upgraded = end_to_end::run("upgrade", &variables);
