@@ -56,10 +56,10 @@ pub use jobs::{
 };
 pub use keys::{ChainArgs, KeyArgs, KeysCommand, NewKeyArgs};
 pub use member::{MemberAddress, ONLY_MEMBER, RawAddress, ReplicaChoice};
+pub(crate) use node::DEFAULT_COORDINATOR;
 pub use node::{
-    DEFAULT_COORDINATOR, DEFAULT_MEMBER, DemoArgs, HealthArgs, HoldCommand, InitArgs, LimitArgs,
-    MemberArg, MemberCommand, MvccCommand, NodeRole, SettingCommand, SourceArgs, SourceCommand,
-    StartArgs, WorkerCommand,
+    DemoArgs, HealthArgs, HoldCommand, InitArgs, LimitArgs, MemberArg, MemberCommand, MvccCommand,
+    NodeRole, SettingCommand, SourceArgs, SourceCommand, StartArgs, WorkerCommand,
 };
 pub use notify::{ChannelArgs, NotifyCommand};
 pub use point::{CreatePointArgs, PointCommand};
@@ -70,9 +70,8 @@ pub use standby::{CutoverArgs, StandbyArgs, StandbyCommand};
 pub use store::StoreArgs;
 pub use times::RestoreTime;
 pub use user::{UserArgs, UserCommand};
-pub use words::{
-    RestoreOperands, StoreUris, first_and_others, read_backup, read_collection, stores,
-};
+pub(crate) use words::read_backup;
+pub use words::{RestoreOperands, StoreUris, first_and_others, read_collection, stores};
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;

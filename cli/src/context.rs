@@ -68,7 +68,7 @@ impl Context {
     }
 
     /// The coordinators that an option or the environment names.
-    pub fn named_coordinators(&self) -> &[String] {
+    pub(crate) fn named_coordinators(&self) -> &[String] {
         match self.cluster {
             Cluster::Named => &self.coordinators,
             Cluster::Possible | Cluster::Absent => &[],
@@ -76,12 +76,12 @@ impl Context {
     }
 
     /// Whether the user has said that there is no cluster.
-    pub fn lacks_cluster(&self) -> bool {
+    pub(crate) fn lacks_cluster(&self) -> bool {
         self.cluster == Cluster::Absent
     }
 
     /// Reads the credentials. A profile also supplies the coordinators, unless some are named.
-    pub async fn choose_credentials(&mut self) {
+    pub(crate) async fn choose_credentials(&mut self) {
         if self.cluster == Cluster::Absent {
             return;
         }
@@ -141,7 +141,7 @@ impl Context {
     /// Returns whether to work without a cluster. If none was named and none answers on this
     /// machine, a collection may be read without one, but not changed. The coordinator may be down
     /// only briefly while its cluster works in the collection.
-    pub async fn is_without_cluster(&self, access: AccessMode) -> bool {
+    pub(crate) async fn is_without_cluster(&self, access: AccessMode) -> bool {
         match (self.cluster, access) {
             (_, AccessMode::OfCluster) | (Cluster::Named, _) => return false,
             (Cluster::Absent, _) => return true,
@@ -175,7 +175,7 @@ impl Context {
     }
 
     /// Adds a hint to an error that results from there being no cluster.
-    pub fn add_cluster_hint(&self, fault: Fault, remedy: &str) -> Fault {
+    pub(crate) fn add_cluster_hint(&self, fault: Fault, remedy: &str) -> Fault {
         let is_absent = match self.cluster {
             Cluster::Named => false,
             Cluster::Possible => fault.code == ErrorCode::Unavailable,
@@ -193,7 +193,7 @@ impl Context {
 
     /// Returns the URIs of a collection for the cluster. Its processes resolve a path on their own
     /// machines, so this prints a note if they are remote.
-    pub fn cluster_uris(&self, collection: &[CollectionArg]) -> Result<Vec<String>, Fault> {
+    pub(crate) fn cluster_uris(&self, collection: &[CollectionArg]) -> Result<Vec<String>, Fault> {
         let is_elsewhere = !self.coordinators.iter().all(|address| is_here(address));
         let mut uris = Vec::with_capacity(collection.len());
         for store in collection {

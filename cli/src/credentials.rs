@@ -44,7 +44,7 @@ impl CredentialArgs {
     }
 
     /// Adds the environment, except for HOLDFAST_KEY_FILE, which has rules of its own.
-    pub fn with_environment(mut self) -> Self {
+    pub(crate) fn with_environment(mut self) -> Self {
         if !self.names_caller() {
             self.token = variable("HOLDFAST_TOKEN").map(Secret::new);
             self.token_file = variable("HOLDFAST_TOKEN_FILE");

@@ -59,7 +59,7 @@ impl Exit {
 
     /// Returns the exit code that Nagios and similar tools expect of a plugin: 0 OK, 1 WARNING, 2
     /// CRITICAL.
-    pub fn of_plugin(worst: Option<Level>) -> Self {
+    pub(crate) fn of_plugin(worst: Option<Level>) -> Self {
         match worst {
             None => Self::Ok,
             Some(Level::Warning) => Self::Failed,

@@ -93,7 +93,7 @@ pub fn report(context: &Context, job: Job) -> Exit {
 }
 
 /// Prints a job and, for a backup, what it stored. Returns the job's exit code.
-pub fn report_stored(context: &Context, job: Job, stored: Option<StoredView>) -> Exit {
+pub(crate) fn report_stored(context: &Context, job: Job, stored: Option<StoredView>) -> Exit {
     let exit = exit_of(&job);
     if let Some(fault) = failure(&job) {
         context.output.error(&fault);
@@ -119,7 +119,7 @@ fn failure(job: &Job) -> Option<Fault> {
     Some(fault.context(format!("job {}", job.id)))
 }
 
-pub fn exit_of(job: &Job) -> Exit {
+pub(crate) fn exit_of(job: &Job) -> Exit {
     match job.state() {
         Some(JobState::Succeeded) if !job.problems.is_empty() => Exit::Problems,
         Some(JobState::Succeeded | JobState::Paused) => Exit::Ok,

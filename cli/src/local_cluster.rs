@@ -27,7 +27,7 @@ use crate::roles::{
 /// The default number of tasks that the worker runs at once.
 pub const SLOTS: u32 = 4;
 /// The name of the cluster key file in the state directory.
-pub const KEY_FILE: &str = "cluster.key";
+pub(crate) const KEY_FILE: &str = "cluster.key";
 /// The coordinator's subdirectory of the state directory.
 const STATE: &str = "coordinator";
 /// How long the cluster may take to elect itself.
@@ -328,7 +328,7 @@ impl LocalCluster {
 
     /// Waits until the servers have released or advanced the jobs' holds, or the user interrupts. Returns
     /// whether the state is still needed, for the incrementals of a chain or for an unfinished job.
-    pub async fn wait_for_release(&self, context: &Context) -> Result<bool, Fault> {
+    pub(crate) async fn wait_for_release(&self, context: &Context) -> Result<bool, Fault> {
         let begun = context.env.clock.monotonic();
         let mut interrupted = std::pin::pin!(roles::interrupted());
         let mut is_notified = false;

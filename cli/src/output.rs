@@ -5,7 +5,8 @@ mod printer;
 mod progress;
 mod table;
 
-pub use printer::{Output, printable_lines};
+pub use printer::Output;
+pub(crate) use printer::printable_lines;
 pub use progress::ProgressDisplay;
 pub(crate) use progress::{
     StepDisplay, describe_amount, large_change_lines, name_kind, step_text, title,

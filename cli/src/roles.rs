@@ -8,9 +8,12 @@ mod signals;
 mod sources;
 
 pub use audit_log::audit_sink;
-pub use key_file::{make_key, read_key, warn_of_public_key};
-pub use security::{Security, keyed_net, require_loopback};
-pub use signals::{interrupted, outlast_hangup, terminated};
+pub(crate) use key_file::warn_of_public_key;
+pub use key_file::{make_key, read_key};
+pub(crate) use security::require_loopback;
+pub use security::{Security, keyed_net};
+pub(crate) use signals::outlast_hangup;
+pub use signals::{interrupted, terminated};
 
 use holdfast_client::{ControlApi, Logins};
 use holdfast_collection::{StoreOptions, SystemStores};
@@ -36,7 +39,7 @@ use self::sources::Sources;
 const SINGLE_NODE_ELECTION_TIMEOUT: Duration = Duration::from_millis(40);
 /// The free bytes below which such a node accepts no new work. It needs few, because its log is
 /// short.
-pub const RESERVE_ALONE: u64 = 8 << 20;
+pub(crate) const RESERVE_ALONE: u64 = 8 << 20;
 /// The bytes of log entries after which such a node takes a snapshot. Every command of a chain
 /// starts by replaying the entries since the last one.
 const SNAPSHOT_BYTES_ALONE: u64 = 1 << 20;
@@ -163,7 +166,7 @@ impl RunningWorker {
 }
 
 /// Creates a directory that is private to the process's user.
-pub async fn make_directory(env: &Env, path: &str) -> Result<(), Fault> {
+pub(crate) async fn make_directory(env: &Env, path: &str) -> Result<(), Fault> {
     let disk = Arc::clone(&env.disk);
     let directory = path.to_owned();
     env.blocking(move || disk.create_dir_all(&directory))
@@ -219,7 +222,7 @@ pub async fn start_coordinator(
 }
 
 /// Listens for SQL on behalf of a coordinator.
-pub async fn start_sql(
+pub(crate) async fn start_sql(
     env: &Env,
     options: SqlOptions,
     coordinator: &RunningCoordinator,
@@ -230,7 +233,7 @@ pub async fn start_sql(
 }
 
 /// Serves a coordinator's metrics to Prometheus.
-pub async fn start_metrics(
+pub(crate) async fn start_metrics(
     env: &Env,
     listen: &str,
     coordinator: &RunningCoordinator,
@@ -243,7 +246,7 @@ pub async fn start_metrics(
 }
 
 /// Serves the web console on behalf of a coordinator.
-pub async fn start_console(
+pub(crate) async fn start_console(
     env: &Env,
     listen: &str,
     coordinator: &RunningCoordinator,

@@ -7,7 +7,6 @@
 
 mod answers;
 pub(crate) mod audit;
-mod audit_sink;
 pub(crate) mod call;
 mod calls;
 mod guard;
@@ -26,7 +25,6 @@ mod throttle;
 
 use std::sync::Arc;
 
-pub use audit_sink::AuditSink;
 pub(crate) use guard::Guard;
 pub(crate) use rights::CallerOrigin;
 pub(crate) use shares::HostShares;

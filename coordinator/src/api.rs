@@ -7,7 +7,6 @@ mod check;
 mod cluster;
 mod collections;
 pub(crate) mod connections;
-mod control_limits;
 mod control_service;
 mod coordinator;
 mod database_protection;
@@ -45,7 +44,6 @@ mod view_context;
 mod watch;
 
 pub(crate) use cluster::{ensure_identity, init_cluster};
-pub use control_limits::ControlLimits;
 pub use control_service::{ControlService, MAX_CONTROL_MESSAGE};
 pub use coordinator::Coordinator;
 pub use forwarding::PASSED_ON;

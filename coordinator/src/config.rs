@@ -9,8 +9,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::access::AuditSink;
-use crate::api::ControlLimits;
+use crate::audit_sink::AuditSink;
+use crate::control_limits::ControlLimits;
 
 /// How a node without a log joins a cluster. A node with a log already belongs to one.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

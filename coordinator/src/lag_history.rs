@@ -7,13 +7,7 @@ use holdfast_proto::v1;
 use holdfast_types::{Millis, SourceName, Timestamp};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
-use std::time::Duration;
 
-use crate::api::sample_trends;
-use crate::core::Core;
-
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 const MINUTE_MILLIS: u64 = 60_000;
 const KEPT_MINUTES: usize = 24 * 60;
 
@@ -22,7 +16,7 @@ const KEPT_MINUTES: usize = 24 * 60;
 pub(crate) struct LagHistory(Mutex<BTreeMap<SourceName, VecDeque<(Timestamp, Millis)>>>);
 
 impl LagHistory {
-    fn record(&self, now: Timestamp, lags: BTreeMap<SourceName, Millis>) {
+    pub(crate) fn record(&self, now: Timestamp, lags: BTreeMap<SourceName, Millis>) {
         let minute = Timestamp::from_millis(now.as_millis() / MINUTE_MILLIS * MINUTE_MILLIS);
         let mut sources = self.0.lock();
         sources.retain(|source, _| lags.contains_key(source));
@@ -47,26 +41,6 @@ impl LagHistory {
                 lag_ms: lag.0,
             })
             .collect()
-    }
-}
-
-/// Samples until the coordinator closes.
-pub(crate) async fn sample_lags(core: Arc<Core>) {
-    while core
-        .closing
-        .run_until_cancelled(tokio::time::sleep(SAMPLE_INTERVAL))
-        .await
-        .is_some()
-    {
-        // Without a leader the ledger stands still, although the followers go on.
-        if core.replica.leader().is_some() {
-            let now = core.env.clock.now();
-            let days = core
-                .replica
-                .read(|ledger| sample_trends(ledger, &core.config.cluster_key, now));
-            let lags = days.into_iter().map(|(source, day)| (source, day.lag));
-            core.lags.record(now, lags.collect());
-        }
     }
 }
 

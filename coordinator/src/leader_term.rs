@@ -15,13 +15,13 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use crate::actors::committer::Committer;
 use crate::copy_statuses::CopyStatuses;
 use crate::hold_statuses::HoldStatuses;
-use crate::losses::watch::LossAlarms;
+use crate::losses::alarms::LossAlarms;
 use crate::notes::Notes;
 use crate::open_exports::Exports;
 use crate::plan::{Score, may_run};
+use crate::report_queue::ReportQueue;
 use crate::run_attempts::RunAttempts;
 use crate::server_clocks::ServerClocks;
 use crate::sessions::Sessions;
@@ -190,11 +190,11 @@ impl Drop for CommitGuard {
     }
 }
 
-/// A leader term with its committer, as sessions and views need it.
+/// A leader term with its queue of reports, as sessions and views need it.
 #[derive(Debug, Clone)]
 pub(crate) struct TermHandle {
     pub(crate) term: Arc<LeaderTerm>,
-    pub(crate) committer: Committer,
+    pub(crate) reports: ReportQueue,
 }
 
 /// Holds the leader term while this node leads.

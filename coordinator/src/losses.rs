@@ -4,6 +4,7 @@
 //! chain of that backup with a [`LossAlarm`]. Until somebody confirms the loss, no expiry removes the chain,
 //! and the schedule's health is critical. If rows are gone, a restore of the newest state is refused too.
 
+pub(crate) mod alarms;
 mod comparison;
 mod recovery;
 pub(crate) mod watch;

@@ -7,6 +7,6 @@ mod score;
 pub(crate) mod spread;
 
 pub use assign::{Assignment, JobDemand, TaskDemand, WorkerFailures, WorkerView, assign};
-pub use locality::may_run;
+pub(crate) use locality::may_run;
 pub use score::Score;
 pub(crate) use spread::spread;

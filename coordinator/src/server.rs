@@ -23,11 +23,12 @@ use crate::access;
 use crate::access::HostShares;
 use crate::access::state::Access;
 use crate::actors::leader::Leader;
+use crate::api::sample_trends;
 use crate::api::{ControlService, Coordinator, init_cluster, watch_peers};
 use crate::config::{Bootstrap, CoordinatorConfig};
 use crate::core::Core;
 use crate::job_ids::JobIds;
-use crate::lag_history::{LagHistory, sample_lags};
+use crate::lag_history::LagHistory;
 use crate::leader_term::CurrentTerm;
 use crate::link::{WorkerLinkService, not_leader};
 use crate::replica::Replica;
@@ -324,5 +325,27 @@ impl CoordinatorHandle {
             }
         });
         Ok(())
+    }
+}
+
+const LAG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Samples each source's lag until the coordinator closes.
+async fn sample_lags(core: Arc<Core>) {
+    while core
+        .closing
+        .run_until_cancelled(tokio::time::sleep(LAG_INTERVAL))
+        .await
+        .is_some()
+    {
+        // Without a leader the ledger stands still, although the followers go on.
+        if core.replica.leader().is_some() {
+            let now = core.env.clock.now();
+            let days = core
+                .replica
+                .read(|ledger| sample_trends(ledger, &core.config.cluster_key, now));
+            let lags = days.into_iter().map(|(source, day)| (source, day.lag));
+            core.lags.record(now, lags.collect());
+        }
     }
 }

@@ -8,7 +8,10 @@ pub(crate) mod target;
 
 use holdfast_ledger::{Action, Ledger, Outcome, Setting};
 use holdfast_proto::v1;
-use holdfast_types::{     BackupOptions, Fault, HoldId, JobId, JobSpec, Locality, RequestKey, RestoreJob,     RestoreSpec, SourceName, Timestamp, };
+use holdfast_types::{
+    BackupOptions, Fault, HoldId, JobId, JobSpec, Locality, RequestKey, RestoreJob, RestoreSpec,
+    SourceName, Timestamp,
+};
 
 use crate::core::Core;
 use crate::protection_records::record_read;

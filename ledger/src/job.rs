@@ -242,12 +242,6 @@ impl Job {
         &self.errors
     }
 
-    /// Returns the total number of errors.
-    #[must_use]
-    pub fn errors_total(&self) -> u64 {
-        self.errors_total
-    }
-
     /// Returns the notes about unusual but non-fatal events, oldest first.
     #[must_use]
     pub fn notes(&self) -> &[JobNote] {

@@ -89,7 +89,6 @@ pub use restore_test::{
 };
 pub use schedule::{LastRun, RunDecision, ScheduleRecord};
 pub use settings::{MAX_BACKOFF, Setting, Settings};
-pub use snapshot::SNAPSHOT_VERSION;
 pub use tasks::{Lease, ReadyTask, TaskKind, TaskView};
-pub use trend::{MAX_ACKNOWLEDGEMENTS, TREND_DAYS, TrendDay};
+pub use trend::{TREND_DAYS, TrendDay};
 pub use worker::WorkerRecord;

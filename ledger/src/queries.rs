@@ -288,7 +288,7 @@ impl Job {
     /// Returns the member's locality and the job's execution locality. A worker's locality must
     /// contain both. Pass `None` for a verification.
     #[must_use]
-    pub fn needed_localities(&self, member: Option<u32>) -> (Locality, Locality) {
+    pub(crate) fn needed_localities(&self, member: Option<u32>) -> (Locality, Locality) {
         let own = member
             .and_then(|member| {
                 let members = self.spec.members();

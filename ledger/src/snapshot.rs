@@ -35,7 +35,7 @@ use crate::ledger::LogPosition;
 pub(crate) use write::digest;
 
 /// The newest version of snapshots.
-pub const SNAPSHOT_VERSION: u16 = 2;
+pub(crate) const SNAPSHOT_VERSION: u16 = 2;
 
 const MAGIC: &[u8; 8] = b"HFLEDGER";
 

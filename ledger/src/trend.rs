@@ -8,7 +8,7 @@ use crate::ledger::Ledger;
 /// The number of days whose figures are kept for a source.
 pub const TREND_DAYS: usize = 91;
 /// The number of warnings that can be acknowledged at once.
-pub const MAX_ACKNOWLEDGEMENTS: usize = 1000;
+pub(crate) const MAX_ACKNOWLEDGEMENTS: usize = 1000;
 
 /// The figures of one source on one day. A duration is the day's longest, or 0.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -88,7 +88,7 @@ pub fn sealed_to_wire(sealed: &SealedBytes) -> Bytes {
 
 /// Converts a wire field to sealed bytes. This cannot fail, because they are not opened.
 #[must_use]
-pub fn wire_to_sealed(wire: &[u8]) -> SealedBytes {
+pub(crate) fn wire_to_sealed(wire: &[u8]) -> SealedBytes {
     SealedBytes::from_sealed(wire)
 }
 
@@ -109,7 +109,7 @@ pub fn cluster_from_wire(wire: &[u8]) -> Result<Option<ClusterId>, Fault> {
 ///
 /// # Errors
 /// The field is not 32 bytes; `field` names it.
-pub fn digest_from_wire(wire: &[u8], field: &str) -> Result<Digest, Fault> {
+pub(crate) fn digest_from_wire(wire: &[u8], field: &str) -> Result<Digest, Fault> {
     wire.try_into()
         .map(Digest)
         .map_err(|_| malformed(field, "is not 32 bytes"))

@@ -291,6 +291,10 @@ mod tests {
         let job = v1::Job {
             notes: ["one", "next: two", "three"].map(String::from).into(),
             problems: vec!["three".to_owned()],
+            typed_notes: vec![v1::TypedNote::new(
+                "next: two".to_owned(),
+                &NoteKind::NextStep,
+            )],
             ..v1::Job::default()
         };
         assert!(job.plain_notes().eq(["one"]) && job.next_steps().eq(["two"]));

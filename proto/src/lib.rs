@@ -16,8 +16,8 @@ mod transport;
 pub use convert::{
     ChangeOrder, ChangeQuery, CheckAnswer, CheckOrder, CheckReport, CheckWhat, ExportOrder, Grant,
     HoldAnswer, HoldOrder, Lease, LeaseReport, LeaseReportBody, LogCopyOrder, SpanWork, Work,
-    WorkerQuestion, WorkerRequest, cluster_from_wire, digest_from_wire, from_json, planned_to_wire,
-    sealed_to_wire, to_json, wire_to_sealed,
+    WorkerQuestion, WorkerRequest, cluster_from_wire, from_json, planned_to_wire, sealed_to_wire,
+    to_json,
 };
 pub use fault::{CallKind, fault_to_status, fault_to_wire, status_to_fault, wire_to_fault};
 pub use fields::{RestorableTimes, parse_instant};

@@ -315,7 +315,7 @@ async fn tables_holds_and_bad_input() {
         .expect_err("a log has no past");
     assert!(fault.message.contains("as of a past time"), "{fault}");
     let hint = fault.hint.as_deref().unwrap_or_default();
-    assert!(hint.contains("AS OF"), "{hint}");
+    assert!(hint.contains("as_of"), "{hint}");
     let fault = client
         .submit_backup(backup(&cluster, true, false))
         .await

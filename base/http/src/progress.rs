@@ -34,7 +34,7 @@ impl TransferProgress {
     }
 
     /// Reports that bytes have moved.
-    pub fn report_move(&self) {
+    pub(crate) fn report_move(&self) {
         self.expect_silence(Duration::ZERO);
     }
 

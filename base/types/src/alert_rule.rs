@@ -77,7 +77,7 @@ pub struct DeletionBurst {
 
 impl LargeChange {
     /// The number that is remembered for each database.
-    pub const MAX_KEPT: usize = 4;
+    pub(crate) const MAX_KEPT: usize = 4;
 
     /// Adds those that a list lacks, and keeps the newest.
     pub fn merge(known: &mut Vec<Self>, new: &[Self]) {

@@ -406,7 +406,7 @@ impl JobSpec {
     }
 
     /// Returns the chain's key mutably.
-    pub fn encryption_mut(&mut self) -> Option<&mut ChainKey> {
+    pub(crate) fn encryption_mut(&mut self) -> Option<&mut ChainKey> {
         match self {
             Self::Backup(spec) | Self::Follow(spec) => spec.encryption.as_mut(),
             Self::Restore(spec) => spec.encryption.as_mut(),

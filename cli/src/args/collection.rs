@@ -37,14 +37,14 @@ impl CollectionArg {
     }
 
     /// Returns the text if it is a single word, which may be a name.
-    pub fn as_name(&self) -> Option<&str> {
+    pub(crate) fn as_name(&self) -> Option<&str> {
         let is_name =
             !self.0.is_empty() && !self.0.contains(['/', ':']) && !self.0.starts_with(['.', '~']);
         is_name.then_some(self.0.as_str())
     }
 
     /// Returns whether this refers to an external connection, which only a cluster can resolve.
-    pub fn is_external(&self) -> bool {
+    pub(crate) fn is_external(&self) -> bool {
         self.0.trim_start().starts_with("external:")
     }
 
@@ -68,7 +68,7 @@ impl CollectionArg {
 
     /// Returns the URI to send to a cluster. A single word might be meant as a connection name, so
     /// it is accepted only if such a directory exists here.
-    pub fn uri_for_cluster(&self) -> Result<String, Fault> {
+    pub(crate) fn uri_for_cluster(&self) -> Result<String, Fault> {
         let word = self.0.as_str();
         let is_word = self.is_path() && !word.contains('/') && !DIRECTORIES.contains(&word);
         if is_word && !word.is_empty() && !Path::new(word).is_dir() {

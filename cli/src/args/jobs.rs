@@ -67,7 +67,7 @@ pub struct OneShotArgs {
 
 impl OneShotArgs {
     /// Rejects `--state-dir`, which applies only to a job that runs in this process.
-    pub fn refuse_state(&self) -> Result<(), Fault> {
+    pub(crate) fn refuse_state(&self) -> Result<(), Fault> {
         match &self.state_dir {
             None => Ok(()),
             Some(_) => Err(Fault::invalid("--state-dir requires the address of a server, as the source of a backup or as --to of a restore",
@@ -149,7 +149,7 @@ pub struct BackupArgs {
 
 impl BackupArgs {
     /// Returns the first given option that requires a cluster.
-    pub fn option_of_cluster(&self) -> Option<&'static str> {
+    pub(crate) fn option_of_cluster(&self) -> Option<&'static str> {
         first_given([
             ("--no-chain", self.options.parsed.no_chain),
             ("--execution-locality", self.execution_locality.is_some()),
@@ -281,7 +281,7 @@ impl RestoreArgs {
 
 impl RestoreArgs {
     /// Returns the first given option that does not apply to a restore to a server address.
-    pub fn option_of_cluster(&self) -> Option<&'static str> {
+    pub(crate) fn option_of_cluster(&self) -> Option<&'static str> {
         first_given([
             ("--local", self.local),
             ("--into-source", self.into_source.is_some()),

@@ -120,7 +120,7 @@ impl RawAddress {
     }
 
     /// Parses the only member of a source: `ADDRESS[@LOCALITY]`.
-    pub fn only_member(
+    pub(crate) fn only_member(
         &self,
         password: Option<&Secret>,
         environment: &dyn Environment,

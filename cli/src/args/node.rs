@@ -11,9 +11,9 @@ use super::store::StoreArgs;
 use super::times;
 
 /// The default listen address of coordinators.
-pub const DEFAULT_COORDINATOR: &str = "127.0.0.1:7420";
+pub(crate) const DEFAULT_COORDINATOR: &str = "127.0.0.1:7420";
 /// The default listen address of mvcc members.
-pub const DEFAULT_MEMBER: &str = "127.0.0.1:7430";
+pub(crate) const DEFAULT_MEMBER: &str = "127.0.0.1:7430";
 
 /// The roles that a process runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

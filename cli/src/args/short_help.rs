@@ -174,12 +174,4 @@ mod tests {
             assert_eq!(help.lines().nth(2), Some("Examples:"), "{help}");
         }
     }
-
-    #[test]
-    fn an_older_spelling_gets_the_help_of_its_command() {
-        assert_eq!(
-            write("holdfast --json schedules create shop -h"),
-            write("holdfast schedule add -h")
-        );
-    }
 }

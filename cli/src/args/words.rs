@@ -72,7 +72,7 @@ fn put(part: &mut Option<String>, word: &str, what: &str) -> Result<(), Fault> {
 }
 
 /// Parses `[SOURCE] [INTO COLLECTION]`.
-pub fn read_backup(words: &[String]) -> Result<BackupOperands, Fault> {
+pub(crate) fn read_backup(words: &[String]) -> Result<BackupOperands, Fault> {
     const FORM: &str =
         "write SOURCE INTO COLLECTION: postgres://postgres@localhost/shop INTO /backups/shop";
     let (mut source, mut collection): BackupOperands = (None, None);

@@ -11,7 +11,10 @@ use crate::follow::{WaitCondition, follow};
 impl LocalCluster {
     /// Returns the unfinished job. A job that was being undone is undone completely here, and is not
     /// returned.
-    pub async fn find_unfinished(&self, context: &Context) -> Result<Option<v1::Job>, Fault> {
+    pub(crate) async fn find_unfinished(
+        &self,
+        context: &Context,
+    ) -> Result<Option<v1::Job>, Fault> {
         use JobState::{PauseRequested, Paused, Pending, Running};
         let mut unfinished = None;
         for job in list_open_jobs(self.api()).await? {

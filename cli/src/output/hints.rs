@@ -14,11 +14,7 @@ pub(super) fn in_flags(hint: &str) -> String {
         }
         _ => part.written().to_owned(),
     };
-    let worded: String = split_hint(hint).map(word).collect();
-    worded
-        .replace("owners = false", "--no-owner")
-        .replace("grants = false", "--no-grants")
-        .replace("AS OF", "--as-of")
+    split_hint(hint).map(word).collect()
 }
 
 fn has_flag(command: &Command, flag: &str) -> bool {
@@ -43,8 +39,7 @@ mod tests {
             ),
             ("raise max_wal_senders", "raise max_wal_senders"),
             ("into_db, into_db2", "--into-db, into_db2"),
-            ("with owners = false", "with --no-owner"),
-            ("restore AS OF 'latest'", "restore --as-of 'latest'"),
+            ("restore as_of 'latest'", "restore --as-of 'latest'"),
             ("", ""),
         ] {
             assert_eq!(in_flags(hint), expected);

@@ -103,19 +103,19 @@ impl Output {
     }
 
     /// Returns whether the user can be prompted.
-    pub fn can_ask(self) -> bool {
+    pub(crate) fn can_ask(self) -> bool {
         !self.json && std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
     }
 
     /// Returns whether to show progress bars.
-    pub fn shows_bars(self) -> bool {
+    pub(crate) fn shows_bars(self) -> bool {
         !self.json && std::io::stderr().is_terminal()
     }
 }
 
 /// Escapes everything that a terminal would act on, except line breaks and tabs. All text passes
 /// through here, because any of it may quote a name that somebody else chose.
-pub fn printable_lines(text: &str) -> String {
+pub(crate) fn printable_lines(text: &str) -> String {
     let escape = |piece: &str| {
         let line = piece.trim_end_matches(['\n', '\t']);
         printable(line) + piece.strip_prefix(line).unwrap_or_default()

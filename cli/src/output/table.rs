@@ -38,7 +38,10 @@ impl Table {
     }
 
     /// Adds a column for each name that occurs in `rows`, which has one map per row.
-    pub fn named_columns<'a>(&mut self, rows: impl Iterator<Item = &'a BTreeMap<String, String>>) {
+    pub(crate) fn named_columns<'a>(
+        &mut self,
+        rows: impl Iterator<Item = &'a BTreeMap<String, String>>,
+    ) {
         let maps: Vec<_> = rows.collect();
         let names: BTreeSet<&String> = maps.iter().flat_map(|map| map.keys()).collect();
         let mut rows = self.rows.iter_mut();

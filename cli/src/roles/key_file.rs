@@ -29,7 +29,7 @@ pub async fn make_key(env: &Env, path: &str) -> Result<(), Fault> {
 }
 
 /// Warns if the permissions of a cluster key file let every user of this machine read it.
-pub fn warn_of_public_key(output: Output, path: &str) {
+pub(crate) fn warn_of_public_key(output: Output, path: &str) {
     // Ignore errors here. The code that reads the file reports them.
     let is_public =
         std::fs::metadata(path).is_ok_and(|file| file.permissions().mode() & 0o004 != 0);

@@ -56,7 +56,7 @@ impl Security {
 }
 
 /// Fails if other machines could reach a port that needs no credentials.
-pub fn require_loopback(address: &str) -> Result<(), Fault> {
+pub(crate) fn require_loopback(address: &str) -> Result<(), Fault> {
     if is_loopback(address) {
         return Ok(());
     }

@@ -22,7 +22,7 @@ pub fn terminated() -> impl Future<Output = ()> {
 }
 
 /// Catches SIGHUP from now on, so that the process continues if its terminal is closed.
-pub fn outlast_hangup() {
+pub(crate) fn outlast_hangup() {
     drop(catch(SignalKind::hangup()));
 }
 

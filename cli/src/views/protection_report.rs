@@ -6,7 +6,6 @@ use serde::Serialize;
 use std::time::Duration;
 
 use super::test_gaps::ReportPeriod;
-use super::test_report::show_time;
 use crate::output::Table;
 
 /// How much longer than its recovery point a collection may be silent before the report says so.
@@ -198,6 +197,14 @@ fn measure(gap: &v1::UnprotectedPeriod) -> Millis {
             .since(read_time(&gap.since))
             .0
             .next_multiple_of(1000),
+    )
+}
+
+/// Returns a time without its fraction of a second.
+pub(super) fn show_time(text: &str) -> String {
+    text.parse().map_or_else(
+        |_| text.to_owned(),
+        |time: Timestamp| time.format("%Y-%m-%dT%H:%M:%SZ"),
     )
 }
 

@@ -11,7 +11,7 @@ const INCREMENTALS: &str = "incrementals/";
 
 /// A finished backup: its type, location, size and restore command.
 #[derive(Debug, Clone, Serialize)]
-pub struct StoredView {
+pub(crate) struct StoredView {
     /// `full` or `incremental`.
     backup_type: &'static str,
     /// A directory, or the URI of a store without its secrets.
@@ -23,7 +23,7 @@ pub struct StoredView {
 }
 
 impl StoredView {
-    pub fn new(job: &v1::Job, location: String, restore_command: String) -> Self {
+    pub(crate) fn new(job: &v1::Job, location: String, restore_command: String) -> Self {
         let time = |text: &str| text.parse::<Timestamp>().unwrap_or_default();
         let took = time(&job.finished).since(time(&job.created));
         Self {
@@ -39,7 +39,7 @@ impl StoredView {
         }
     }
 
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let size = ByteCount(self.stored_bytes);
         let text = sheet([
             (

@@ -5,7 +5,7 @@ use holdfast_collection::TestOutcome;
 use holdfast_types::{Fault, Timestamp, count_of};
 use serde::Serialize;
 
-use super::protection_report::ProtectionReport;
+use super::protection_report::{ProtectionReport, show_time};
 use super::test_gaps::ReportPeriod;
 use super::values::seconds;
 use crate::output::Table;
@@ -233,12 +233,4 @@ fn describe_error(test: &v1::TestRecord) -> Option<String> {
 fn read_time(text: &str) -> Result<Timestamp, Fault> {
     text.parse()
         .map_err(|error| Fault::internal(format!("the time of a restore test: {error}")))
-}
-
-/// Returns a time without its fraction of a second.
-pub(super) fn show_time(text: &str) -> String {
-    read_time(text).map_or_else(
-        |_| text.to_owned(),
-        |time| time.format("%Y-%m-%dT%H:%M:%SZ"),
-    )
 }

@@ -4,9 +4,6 @@
 //! One proposal is in flight at a time, and the reports that arrive meanwhile form the next one. A
 //! single report therefore never waits, and under load the batches grow until the log's fsync is no
 //! longer the bottleneck.
-//!
-//! Back-pressure: a report holds one of [`QUEUE_CAPACITY`] slots until it is acknowledged. A
-//! session that finds no free slot stops reading from its worker.
 
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, WrapFuture};
 use holdfast_ledger::{Action, Ledger, Outcome, Report, ReportOutcome};
@@ -18,129 +15,63 @@ use holdfast_types::{
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
+use crate::report_queue::{
+    CommitterUnavailable, IncomingReport, MAX_REPORT_BYTES, Mailbox, QUEUE_CAPACITY, QueuePermits,
+    ReportQueue, Submit,
+};
 
-/// The maximum number of reports that are queued or in flight.
-const QUEUE_CAPACITY: usize = 16_384;
-/// The maximum wire size of those reports, in bytes. Many reports are small, but the memory for
-/// large ones must not grow with their number.
-const QUEUE_BYTES: u32 = 32 << 20;
 /// The maximum number of reports in one proposal.
 const MAX_BATCH: usize = 4096;
 /// The maximum wire size of the reports in one proposal, in bytes. Raft's limit
 /// ([`holdfast_raft::MAX_COMMAND_SIZE`]) is larger, so that a batch of this size plus one more
 /// report fits.
 const MAX_BATCH_BYTES: usize = 1 << 20;
-/// The maximum wire size of one report, in bytes.
-pub(crate) const MAX_REPORT_BYTES: usize = 1 << 20;
 /// The pause between two attempts to propose the same batch.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// The mailbox capacity beyond the queue's, for the actor's own messages.
 const SPARE_MAIL: usize = 16;
 
-const _: () = assert!(MAX_REPORT_BYTES < QUEUE_BYTES as usize);
 const _: () = assert!(MAX_BATCH_BYTES + MAX_REPORT_BYTES < holdfast_raft::MAX_COMMAND_SIZE);
 
-/// A report that waits to be committed to the ledger.
-#[derive(Debug)]
-pub(crate) struct IncomingReport {
-    /// The reporting worker.
-    pub(crate) worker: WorkerId,
-    /// The worker's incarnation.
-    pub(crate) incarnation: Incarnation,
-    /// The report's number within its lease.
-    pub(crate) sequence: u64,
-    /// The content of the report.
-    pub(crate) report: Report,
-    /// The wire size in bytes.
-    pub(crate) bytes: usize,
-}
-
-/// A handle to the committer. Cheap to clone.
-#[derive(Debug, Clone)]
-pub(crate) struct Committer {
-    actor: Supervised<CommitterActor>,
-    places: Arc<Semaphore>,
-    room: Arc<Semaphore>,
-}
-
-/// The committer did not accept the report, because it is restarting or the term is over. The
-/// worker will resend it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct CommitterUnavailable;
-
-impl Committer {
-    /// Starts the committer of a leader term.
-    pub(crate) fn start(core: Arc<Core>, term: Arc<LeaderTerm>) -> Self {
-        let mut restarted = false;
-        let over = term.over.clone();
-        let actor = supervise("committer", Backoff::default(), over, move || {
-            if restarted {
-                // The queue is lost. Workers resend their unacknowledged reports when they
-                // reconnect.
-                term.sessions.cut_all();
-            }
-            restarted = true;
-            CommitterActor {
-                core: Arc::clone(&core),
-                term: Arc::clone(&term),
-                queue: VecDeque::new(),
-                in_flight: false,
-            }
-        });
-        Self {
-            actor,
-            places: Arc::new(Semaphore::new(QUEUE_CAPACITY)),
-            room: Arc::new(Semaphore::new(QUEUE_BYTES as usize)),
+/// Starts the committer of a leader term.
+pub(crate) fn start(core: Arc<Core>, term: Arc<LeaderTerm>) -> ReportQueue {
+    let mut restarted = false;
+    let over = term.over.clone();
+    let actor = supervise("committer", Backoff::default(), over, move || {
+        if restarted {
+            // The queue is lost. Workers resend their unacknowledged reports when they
+            // reconnect.
+            term.sessions.cut_all();
         }
-    }
-
-    /// Queues a report, after waiting for a free slot and enough byte capacity.
-    pub(crate) async fn submit(
-        &self,
-        incoming: IncomingReport,
-    ) -> Result<(), CommitterUnavailable> {
-        let place = Arc::clone(&self.places)
-            .acquire_owned()
-            .await
-            .map_err(|_| CommitterUnavailable)?;
-        let bytes = u32::try_from(incoming.bytes).unwrap_or(QUEUE_BYTES);
-        let room = Arc::clone(&self.room)
-            .acquire_many_owned(bytes.min(QUEUE_BYTES))
-            .await
-            .map_err(|_| CommitterUnavailable)?;
-        self.actor
-            .try_send(Submit {
-                incoming,
-                place: (place, room),
-            })
-            .map_err(|_| CommitterUnavailable)
-    }
+        restarted = true;
+        Committer {
+            core: Arc::clone(&core),
+            term: Arc::clone(&term),
+            queue: VecDeque::new(),
+            in_flight: false,
+        }
+    });
+    ReportQueue::new(actor)
 }
 
-/// The permits for one queue entry and for the bytes of its report.
-type QueuePermits = (OwnedSemaphorePermit, OwnedSemaphorePermit);
-
-/// A report with its queue permits.
-#[derive(Debug, Message)]
-#[rtype(result = "()")]
-struct Submit {
-    incoming: IncomingReport,
-    place: QueuePermits,
+impl Mailbox for Supervised<Committer> {
+    fn deliver(&self, report: Submit) -> Result<(), CommitterUnavailable> {
+        self.try_send(report).map_err(|_| CommitterUnavailable)
+    }
 }
 
 /// Commits workers' reports in batches, and acknowledges them.
-pub(crate) struct CommitterActor {
+struct Committer {
     core: Arc<Core>,
     term: Arc<LeaderTerm>,
     queue: VecDeque<Submit>,
     in_flight: bool,
 }
 
-impl Actor for CommitterActor {
+impl Actor for Committer {
     type Context = Context<Self>;
 
     fn started(&mut self, context: &mut Context<Self>) {
@@ -149,7 +80,7 @@ impl Actor for CommitterActor {
     }
 }
 
-impl Handler<Submit> for CommitterActor {
+impl Handler<Submit> for Committer {
     type Result = ();
 
     fn handle(&mut self, message: Submit, context: &mut Context<Self>) {
@@ -166,7 +97,7 @@ impl Handler<Submit> for CommitterActor {
 #[rtype(result = "()")]
 struct Flush;
 
-impl Handler<Flush> for CommitterActor {
+impl Handler<Flush> for Committer {
     type Result = ();
 
     fn handle(&mut self, _: Flush, context: &mut Context<Self>) {
@@ -298,7 +229,7 @@ fn acknowledge(core: &Core, term: &LeaderTerm, to: AckTarget, outcome: ReportOut
 mod tests {
     use super::*;
     use holdfast_ledger::ReportBody;
-    use holdfast_types::JobId;
+    use tokio::sync::Semaphore;
 
     fn queue(sizes: &[usize]) -> VecDeque<Submit> {
         let places = Arc::new(Semaphore::new(2 * sizes.len()));

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_stream::wrappers::WatchStream;
 
-use crate::actors::committer::Committer;
+use crate::actors::committer;
 use crate::actors::dispatcher::Dispatcher;
 use crate::actors::effect_runner::{EffectHandler, EffectRunner};
 use crate::actors::hold_keeper::{HoldChange, HoldKeeper, MemberHold};
@@ -122,13 +122,13 @@ impl LeaderTasks {
     fn start_term(core: &Arc<Core>, number: u64) -> Self {
         let term = Arc::new(LeaderTerm::new(number, core.env.clock.monotonic()));
         let both = || (Arc::clone(core), Arc::clone(&term));
-        let committer = {
+        let reports = {
             let (core, term) = both();
-            Committer::start(core, term)
+            committer::start(core, term)
         };
         core.current_term.set(TermHandle {
             term: Arc::clone(&term),
-            committer,
+            reports,
         });
         let (dispatch_core, dispatch_term) = both();
         let (watch_core, watch_term) = both();

@@ -11,8 +11,9 @@ use holdfast_proto::v1::control_server::{Control, ControlServer};
 use holdfast_proto::{CallKind, fault_to_status, v1};
 use tonic::{Request, Response, Status};
 
+use super::Coordinator;
 use super::gate::{RequestLimiter, late};
-use super::{ControlLimits, Coordinator};
+use crate::control_limits::ControlLimits;
 
 /// The maximum size of a control request, in bytes. The largest valid one, a source with a few
 /// thousand members, is far smaller.
@@ -57,7 +58,7 @@ impl ControlService {
 
     /// Converts the service to a tonic server with its message size limit.
     #[must_use]
-    pub fn into_server(self) -> ControlServer<Self> {
+    pub(crate) fn into_server(self) -> ControlServer<Self> {
         ControlServer::new(self).max_decoding_message_size(MAX_CONTROL_MESSAGE)
     }
 }

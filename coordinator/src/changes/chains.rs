@@ -4,7 +4,10 @@ use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_collection::{ChainSelection, ChainSummary, CollectionStore};
 use holdfast_format::ManifestMember;
 use holdfast_proto::{ChangeOrder, ChangeQuery, WorkerRequest, to_json};
-use holdfast_types::{ Digest, Fault, JobSpec, Locality, MemberName, Resolved, RestoreJob,     RestoreMember, RestoreSpec, SourceName, Target, Timestamp, };
+use holdfast_types::{
+    Digest, Fault, JobSpec, Locality, MemberName, Resolved, RestoreJob, RestoreMember, RestoreSpec,
+    SourceName, Target, Timestamp,
+};
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 

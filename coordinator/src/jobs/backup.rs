@@ -14,7 +14,12 @@ use holdfast_format::AppendRequest;
 use holdfast_keys::KeyRing;
 use holdfast_ledger::{Job, LayerRecord, Ledger};
 use holdfast_proto::v1;
-use holdfast_types::{     AsOf, BackupMember, BackupMode, BackupOptions, BackupSpec, ChainKey, ClusterId, ErrorCode,     Fault, FaultKind, Hlc, HoldUse, JobSpec, LayerPath, Locality, Millis, NextFull,     Options, ParentLayer, RequestKey, SourceKind, SourceName, SourceRecord, Target, Timestamp,     full_subdir, incremental_subdir, };
+use holdfast_types::{
+    AsOf, BackupMember, BackupMode, BackupOptions, BackupSpec, ChainKey, ClusterId, ErrorCode,
+    Fault, FaultKind, Hlc, HoldUse, JobSpec, LayerPath, Locality, Millis, NextFull, Options,
+    ParentLayer, RequestKey, SourceKind, SourceName, SourceRecord, Target, Timestamp, full_subdir,
+    incremental_subdir,
+};
 
 use self::beside_schedule::fit_to_schedule;
 use self::full_date::date_full;
@@ -273,7 +278,7 @@ pub(crate) fn check_capabilities(kind: SourceKind, parsed: &BackupRequest) -> Re
             return refuse(
                 ErrorCode::Unsupported,
                 "cannot be backed up as of a past time: its backup ends at the servers' position when the copy finishes",
-                "leave AS OF out; for point-in-time restores, take incrementals with revision_history and use AS OF in the restore",
+                "leave as_of out; for point-in-time restores, take incrementals with revision_history and use as_of in the restore",
             );
         }
         let is_alone = parsed.start_chain == Some(false) && parsed.mode == BackupMode::Full;
@@ -369,7 +374,7 @@ fn end_of(as_of: Option<AsOf>, now: Timestamp) -> Result<Hlc, Fault> {
             "AS OF SYSTEM TIME {} is in the future: it is {now} now",
             end.wall
         ))
-        .hint("leave AS OF out to back up as of now"));
+        .hint("leave as_of out to back up as of now"));
     }
     Ok(end)
 }
@@ -481,7 +486,7 @@ fn taken_error(collection: &Collection, path: &LayerPath, by: &str) -> Fault {
         ErrorCode::AlreadyExists,
         format!("{path} of {collection} is taken by another {what} ({by})"),
     )
-    .hint("choose another AS OF time; nothing in a collection is ever overwritten")
+    .hint("choose another time for as_of; nothing in a collection is ever overwritten")
 }
 
 /// Finds the destination of an incremental on a chain of the collection.

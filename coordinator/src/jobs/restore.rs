@@ -17,7 +17,10 @@ mod shortfalls;
 use holdfast_format::{Chain, Manifest, RestorePlan};
 use holdfast_proto::v1;
 use holdfast_types::mask::MaskSecret;
-use holdfast_types::{ ChainKey, Fault, JobSpec, LogPoint, Millis, Resolved, RestoreJob, RestoreSpec,     SourceRecord, TableName, Target, Timestamp, check_shortfalls, };
+use holdfast_types::{
+    ChainKey, Fault, JobSpec, LogPoint, Millis, Resolved, RestoreJob, RestoreSpec, SourceRecord,
+    TableName, Target, Timestamp, check_shortfalls,
+};
 use std::collections::BTreeSet;
 
 use self::departed_tables::find_departed_tables;

@@ -18,11 +18,11 @@ use super::greeting::{HelloError, WorkerHello, greet};
 use super::holder::check_holder;
 use super::logins::remember_logins;
 use super::task_outcome::{record_task_outcome, retry_on_another_worker};
-use crate::actors::committer::{IncomingReport, MAX_REPORT_BYTES};
 use crate::core::Core;
 use crate::grant::task_grant;
 use crate::leader_term::TermHandle;
 use crate::missing_worker::note_missing;
+use crate::report_queue::{IncomingReport, MAX_REPORT_BYTES};
 use crate::sessions::Outbox;
 
 /// How long a worker may take from opening a stream to sending its hello.
@@ -286,7 +286,7 @@ async fn handle_task_report(
                 report: into_ledger(report),
                 bytes,
             };
-            match present.committer.submit(incoming).await {
+            match present.reports.submit(incoming).await {
                 Ok(()) => ControlFlow::Continue(()),
                 Err(_) => ControlFlow::Break(()),
             }

@@ -1,10 +1,8 @@
-//! Keeps the leader's list of the unconfirmed losses in the schedules' collections.
+//! Keeps the leader's [list of losses](super::alarms) current.
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
-use holdfast_collection::CollectionStore;
-use holdfast_types::{BackupTemplate, ErrorCode, Fault, LossAlarm};
-use parking_lot::Mutex;
+use holdfast_types::{BackupTemplate, ErrorCode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,52 +22,6 @@ const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The number of collections that are read at once.
 const AT_ONCE: usize = 16;
-
-/// The alarms of each collection that this leader has tried to read. `None` until that succeeds.
-#[derive(Debug, Default)]
-pub(crate) struct LossAlarms(Mutex<BTreeMap<String, Option<Vec<LossAlarm>>>>);
-
-impl LossAlarms {
-    /// Returns `None` until the collection has been read.
-    pub(crate) fn of(&self, collection: &str) -> Option<Vec<LossAlarm>> {
-        self.0.lock().get(collection).cloned().flatten()
-    }
-
-    /// Reads a collection's alarms again.
-    pub(crate) async fn refresh(
-        &self,
-        collection: &str,
-        store: &CollectionStore,
-    ) -> Result<(), Fault> {
-        let alarms = store
-            .loss_alarms()
-            .await?
-            .into_iter()
-            .map(|(_, alarm)| alarm)
-            .collect();
-        self.0.lock().insert(collection.to_owned(), Some(alarms));
-        Ok(())
-    }
-
-    fn is_clear(&self, collection: &str) -> bool {
-        self.of(collection).is_some_and(|alarms| alarms.is_empty())
-    }
-
-    fn was_tried(&self, collection: &str) -> bool {
-        self.0.lock().contains_key(collection)
-    }
-
-    fn note_attempt(&self, collection: &str) {
-        self.0.lock().entry(collection.to_owned()).or_default();
-    }
-
-    /// A collection that does not exist yet has no alarms, unless a backup has just raised one.
-    fn note_absence(&self, collection: &str) {
-        let mut collections = self.0.lock();
-        let alarms = collections.entry(collection.to_owned()).or_default();
-        alarms.get_or_insert_default();
-    }
-}
 
 /// Starts the loss watch of a leader term.
 pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {

@@ -9,7 +9,7 @@ use holdfast_types::Locality;
 /// elsewhere. An empty locality (a verification, or a member without one) matches every worker. The
 /// ledger does not check localities when it grants a lease, so the leader must apply this rule.
 #[must_use]
-pub fn may_run(worker: &Locality, place: &Locality, execution: &Locality) -> bool {
+pub(crate) fn may_run(worker: &Locality, place: &Locality, execution: &Locality) -> bool {
     worker.contains(execution) && worker.contains(place)
 }
 

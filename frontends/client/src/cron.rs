@@ -73,12 +73,6 @@ impl Cron {
             .map_or(Zone::utc(), |(_, zone)| zone.clone())
     }
 
-    /// Returns its text without the time zone.
-    #[must_use]
-    pub fn without_zone(&self) -> &str {
-        &self.text
-    }
-
     fn fields(&self) -> Vec<&str> {
         let word = WORDS
             .iter()

@@ -45,7 +45,7 @@ pub use log_window::{WindowRow, point_row, window_rows};
 pub use login::{Credential, Credentials, Interface, Logins, Origin, Proof, TOKEN_PREFIX};
 pub use quoting::{is_reserved, quote_name, quote_text};
 pub use retention::{describe_copy, describe_retention};
-pub use retry::{ClientOptions, MAX_ADDRESSES};
+pub use retry::ClientOptions;
 pub use schedule_names::{find_schedules, schedule_to_run};
 pub use times::ago;
 pub use verification::Verification;

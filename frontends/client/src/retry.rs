@@ -21,7 +21,7 @@ use crate::Credentials;
 
 /// The maximum number of addresses of a client. It exceeds the size of any cluster, and limits how
 /// many addresses one call tries.
-pub const MAX_ADDRESSES: usize = 32;
+pub(crate) const MAX_ADDRESSES: usize = 32;
 /// The backoff before the second round over all addresses. It doubles with each further round.
 const FIRST_ROUND_BACKOFF: Duration = Duration::from_millis(100);
 /// The maximum backoff between two rounds.

@@ -24,7 +24,7 @@ pub const RECOVERY_POINT: &str = "10s";
 /// The default age up to which everything stays restorable.
 pub const KEEP: &str = "14d";
 /// The default cadence of restore tests.
-pub const RESTORE_TEST: &str = "@weekly";
+pub(crate) const RESTORE_TEST: &str = "@weekly";
 /// The name that accepts a publication, which can make a migration fail.
 const PUBLICATION: &str = "publication";
 

@@ -1,7 +1,10 @@
 //! Words a hint in SQL.
 
 use holdfast_client::quote_text;
-use holdfast_types::{Fault, HintAction, HintCommand, HintPart, split_hint};
+use holdfast_types::{
+    BackupOptions, Fault, HintAction, HintCommand, HintPart, Options, RestoreOptions, ValueKind,
+    split_hint,
+};
 
 use crate::syntax::options;
 
@@ -35,8 +38,18 @@ fn word_option(name: &str) -> Option<String> {
     let name = match name {
         "passphrase_file" => "encryption_passphrase",
         "only" => "members",
+        "as_of" => return Some("AS OF SYSTEM TIME".to_owned()),
         same => same,
     };
+    let mut declared = RestoreOptions::list()
+        .into_iter()
+        .chain(BackupOptions::list());
+    if let Some(option) = declared.find(|option| option.flag() == name.replace('_', "-")) {
+        return Some(match option.kind {
+            ValueKind::Bool { .. } => option.write_sql(&[]),
+            _ => option.name.to_owned(),
+        });
+    }
     let tables = [&options::BACKUP, &options::RESTORE];
     let mut known = tables.into_iter().flat_map(|table| table.options);
     known
@@ -119,6 +132,10 @@ mod tests {
             ),
             ("run `holdfast init` once", "run `holdfast init` once"),
             ("`holdfast verifying`", "`holdfast verifying`"),
+            (
+                "restore as_of 'latest', with --no-owner or --exclude-table",
+                "restore AS OF SYSTEM TIME 'latest', with owners = false or exclude_tables",
+            ),
             ("drop some: a, b", "drop some: a, b"),
             (
                 "use --skip-missing-roles, or give it with --passphrase-file FILE",

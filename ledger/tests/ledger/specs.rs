@@ -1,7 +1,13 @@
 //! Sources and job specifications for the tests.
 
 use holdfast_ledger::LayerRecord;
-use holdfast_types::{     BackupMember, BackupOptions, BackupSpec, BackupTemplate, Cadence, CollectionAccess,     ConnectionRecord, Digest, Exclusions, ExpireSpec, Hlc, HoldUse, JobSpec, LayerPath, Locality,     MemberRecord, NewSchedule, OnFailure, OnPrevious, Pairing, ParentLayer, RestoreMember, RestoreSpec, ScheduleChange, ScheduleId, ScheduleKeys, SealedBytes, SourceKind,     SourceRecord, Target, Timestamp, UserRecord, VerifySpec, };
+use holdfast_types::{
+    BackupMember, BackupOptions, BackupSpec, BackupTemplate, Cadence, CollectionAccess,
+    ConnectionRecord, Digest, Exclusions, ExpireSpec, Hlc, HoldUse, JobSpec, LayerPath, Locality,
+    MemberRecord, NewSchedule, OnFailure, OnPrevious, Pairing, ParentLayer, RestoreMember,
+    RestoreSpec, ScheduleChange, ScheduleId, ScheduleKeys, SealedBytes, SourceKind, SourceRecord,
+    Target, Timestamp, UserRecord, VerifySpec,
+};
 
 pub(crate) const COLLECTION: &str = "file:///backups";
 

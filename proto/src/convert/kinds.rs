@@ -87,7 +87,7 @@ impl v1::TypedNote {
 
     /// Returns the kind, or `None` for one of a newer release.
     #[must_use]
-    pub fn read_kind(&self) -> Option<NoteKind> {
+    pub(crate) fn read_kind(&self) -> Option<NoteKind> {
         self.kind.as_ref()?.read()
     }
 }

@@ -16,7 +16,7 @@ use crate::layout::{
 };
 
 /// The default history retention, which matches CockroachDB's `gc.ttlseconds`.
-pub const DEFAULT_TIME_TO_LIVE: Millis = Millis(14_400_000);
+pub(crate) const DEFAULT_TIME_TO_LIVE: Millis = Millis(14_400_000);
 
 /// A member's catalogue, holds, GC threshold and settings.
 #[derive(Debug, Clone)]

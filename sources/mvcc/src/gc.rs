@@ -35,7 +35,7 @@ impl MvccStore {
     ///
     /// # Errors
     /// The store cannot be written.
-    pub async fn gc_step(&self, ttl: Option<Millis>) -> Result<GcStep, Fault> {
+    pub(crate) async fn gc_step(&self, ttl: Option<Millis>) -> Result<GcStep, Fault> {
         self.exclusive(move |writer| gc_step(writer, ttl)).await
     }
 

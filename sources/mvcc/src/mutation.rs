@@ -13,7 +13,7 @@ pub const MAX_KEY_LENGTH: usize = 16 * 1024;
 pub const MAX_ROW_LENGTH: usize = 8 * 1024 * 1024;
 
 /// The maximum size of a transaction's keys and values, in bytes.
-pub const MAX_TRANSACTION_LENGTH: usize = 12 * 1024 * 1024;
+pub(crate) const MAX_TRANSACTION_LENGTH: usize = 12 * 1024 * 1024;
 
 /// A change to one row.
 #[derive(Clone, PartialEq, Eq)]

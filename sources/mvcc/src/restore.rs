@@ -154,7 +154,7 @@ impl MvccStore {
     ///
     /// # Errors
     /// There is no such table, or history is gone.
-    pub async fn fingerprint_step(
+    pub(crate) async fn fingerprint_step(
         &self,
         job: Option<JobId>,
         table: &TableName,

@@ -276,15 +276,6 @@ impl DatabaseLog {
         upload.put(bytes).await.map(|()| object)
     }
 
-    /// Prepares and uploads a segment, and returns its stored length.
-    ///
-    /// # Errors
-    /// The store's error.
-    pub async fn put_segment(&self, segment: &Segment) -> Result<ByteCount, Fault> {
-        let (upload, bytes) = self.prepare_segment(segment).await?;
-        upload.put(bytes).await.map(|()| upload.length())
-    }
-
     /// Reads a segment, and checks that it is the one that its name promises.
     ///
     /// # Errors

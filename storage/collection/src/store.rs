@@ -283,7 +283,7 @@ impl CollectionStore {
 
     /// Returns the URI of this handle's store.
     #[must_use]
-    pub fn store_uri(&self) -> &CollectionUri {
+    pub(crate) fn store_uri(&self) -> &CollectionUri {
         &self.handle().uri
     }
 

@@ -159,7 +159,7 @@ impl CollectionUri {
     /// Returns the storage class for data objects, if it is not the bucket's default. Metadata
     /// never uses it, because an archive cannot be listed or read immediately.
     #[must_use]
-    pub fn data_class(&self) -> Option<&str> {
+    pub(crate) fn data_class(&self) -> Option<&str> {
         let given = self.parameters.get(name::S3_CLASS);
         given.or_else(|| self.parameters.get(name::STORAGE_CLASS))
     }
@@ -211,7 +211,7 @@ impl CollectionUri {
 
     /// Returns the same URI without its locality.
     #[must_use]
-    pub fn without_locality(mut self) -> Self {
+    pub(crate) fn without_locality(mut self) -> Self {
         self.locality = None;
         self
     }

@@ -36,7 +36,7 @@ pub struct CatalogFile {
 
 impl CatalogFile {
     /// The maximum content of one file, in bytes. Larger content needs several files.
-    pub const MAX_CONTENT: usize = 256 << 20;
+    pub(crate) const MAX_CONTENT: usize = 256 << 20;
 
     /// Encodes the content, compressed at a zstd level of 1 to 19, or uncompressed for `None`.
     ///

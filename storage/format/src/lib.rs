@@ -71,4 +71,4 @@ pub use version_log::{VersionBatch, decode_relations, encode_relations};
 pub const MAX_KEY_LENGTH: usize = 1 << 20;
 
 /// The maximum length of a value, in bytes.
-pub const MAX_VALUE_LENGTH: usize = 1 << 30;
+pub(crate) const MAX_VALUE_LENGTH: usize = 1 << 30;

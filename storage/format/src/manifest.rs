@@ -182,7 +182,7 @@ impl Manifest {
 
     /// Returns the reason why the layer skipped a requested database or table.
     #[must_use]
-    pub fn why_missing(&self, name: &TableName) -> Option<String> {
+    pub(crate) fn why_missing(&self, name: &TableName) -> Option<String> {
         let members = self.members.iter();
         let mut missing = members.flat_map(|member| self.missing_on(member));
         // The tables of a missing database are missing too.

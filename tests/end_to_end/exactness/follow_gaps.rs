@@ -55,7 +55,7 @@ async fn unlogged_values_sequences_and_rewrites_are_known(shop: &mut FollowedDat
     request.target = shop.followed.system.target();
     let refused = cluster.client().submit_restore(request).await;
     let hint = refused.expect_err("not covered").hint.unwrap_or_default();
-    assert!(hint.contains("AS OF 'latest'"), "{hint}");
+    assert!(hint.contains("as_of 'latest'"), "{hint}");
 }
 
 async fn a_table_that_logs_its_old_rows_is_exact_between_points(shop: &mut FollowedDatabase) {

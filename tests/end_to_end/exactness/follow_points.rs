@@ -39,7 +39,7 @@ async fn a_point_has_what_the_log_lacks_and_is_never_later_than_asked() {
     let later = point.plus(Millis(1));
     let refusal = shop.refusal(later, &[], "public.notes").await;
     assert!(
-        refusal.hint.contains(&format!("AS OF {point},")),
+        refusal.hint.contains(&format!("as_of {point},")),
         "{refusal:?}"
     );
 
@@ -71,7 +71,7 @@ pub(super) async fn a_locked_table_is_named_and_an_old_point_is_no_silent_answer
 
     let (_, job) = shop.run_restore(time, &[], false).await;
     let hint = job.error.expect("it is too old").hint;
-    assert!(hint.contains(&format!("AS OF {point},")), "{hint}");
+    assert!(hint.contains(&format!("as_of {point},")), "{hint}");
     let (_, job) = shop.run_restore("latest", &[], false).await;
     let refusal = job.error.expect("it lacks a commit");
     assert!(

@@ -121,7 +121,7 @@ async fn a_table_that_is_rewritten_after_the_snapshot_is_not_read_as_empty() {
     let (copy, job) = shop.run_restore(time, &[], false).await;
     match job.error {
         None => assert_eq!(server.psql(&copy, "SELECT count(*) FROM nested"), "900"),
-        Some(refusal) => assert!(refusal.hint.contains("restore AS OF"), "{refusal:?}"),
+        Some(refusal) => assert!(refusal.hint.contains("restore as_of"), "{refusal:?}"),
     }
 }
 

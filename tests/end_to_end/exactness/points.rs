@@ -54,7 +54,7 @@ async fn compare_with_steps(seed: u64) {
         let (mut copy, mut job) = shop.run_restore(instant, &[], false).await;
         if let Some(refusal) = &job.error {
             // No state lies within the recovery point. The one that the hint names must be restorable.
-            let hint = refusal.hint.split_once("restore AS OF ");
+            let hint = refusal.hint.split_once("restore as_of ");
             let time = hint.and_then(|(_, rest)| rest.split(',').next()?.parse().ok());
             let time: Timestamp = time.unwrap_or_else(|| panic!("seed {seed}: {refusal:?}"));
             (copy, job) = shop.run_restore(time, &[], false).await;

@@ -2,7 +2,11 @@
 
 use holdfast_format::Layer;
 use holdfast_proto::{LeaseReportBody, Work};
-use holdfast_types::{     BackupSpec, ByteCount, Digest, ErrorCode, Findings, Hlc, JobId, JobSpec, LayerPath, Locality,     ParentLayer, PlannedSpan, RelationId, RestoreMember, RestoreSpec, RowSum,     SourceKind, TableName, Target, VerifySpec, };
+use holdfast_types::{
+    BackupSpec, ByteCount, Digest, ErrorCode, Findings, Hlc, JobId, JobSpec, LayerPath, Locality,
+    ParentLayer, PlannedSpan, RelationId, RestoreMember, RestoreSpec, RowSum, SourceKind,
+    TableName, Target, VerifySpec,
+};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -4,7 +4,10 @@
 use holdfast_format::{Chain, Compaction, Manifest};
 use holdfast_keys::KeyRing;
 use holdfast_proto::v1;
-use holdfast_types::{     BackupMember, BackupOptions, BackupSpec, ErrorCode, Fault, HoldUse, JobSpec, LayerPath,     Locality, RequestKey, incremental_subdir, };
+use holdfast_types::{
+    BackupMember, BackupOptions, BackupSpec, ErrorCode, Fault, HoldUse, JobSpec, LayerPath,
+    Locality, RequestKey, incremental_subdir,
+};
 
 use super::check_free;
 use crate::core::Core;

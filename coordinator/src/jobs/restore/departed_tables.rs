@@ -49,7 +49,7 @@ pub(super) fn find_departed_tables(
         .filter(|relation| relation.dropped_at.is_none() && !relation.name.is_database())
         .filter(|relation| is_matched(&relation.name) && !restored.contains(&relation.name));
     let remedy = format!(
-        "exclude the table, or restore the end of the previous backup: AS OF {}",
+        "exclude the table, or restore the end of the previous backup: as_of {}",
         previous.manifest.ended_by().wall
     );
     let shortfalls = departed.map(|relation| {

@@ -87,7 +87,7 @@ pub(super) fn member_of_log<'a>(
                 "{place} is an LSN of one server, but the restore covers several members: {}",
                 names.join(", ")
             ))
-            .hint("choose one member, or restore AS OF a time"))
+            .hint("choose one member, or restore as_of a time"))
         }
     }
 }
@@ -134,7 +134,7 @@ pub(super) fn check_missing(
                 member.name
             ),
         )
-        .hint("exclude it, restore only members that have it, or choose another AS OF"));
+        .hint("exclude it, restore only members that have it, or choose another as_of"));
     }
     Ok(())
 }

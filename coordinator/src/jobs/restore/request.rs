@@ -2,7 +2,10 @@
 
 use holdfast_collection::BackupId;
 use holdfast_proto::v1;
-use holdfast_types::{     AsOf, Fault, Locality, Options, PointName, RequestKey, RestoreOptions,     SourceKind, SourceName, Target, TimeRequest, };
+use holdfast_types::{
+    AsOf, Fault, Locality, Options, PointName, RequestKey, RestoreOptions, SourceKind, SourceName,
+    Target, TimeRequest,
+};
 
 use super::members::{MemberMapping, read_choices};
 use super::names::NewNames;

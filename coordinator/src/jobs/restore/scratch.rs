@@ -2,7 +2,10 @@
 
 use holdfast_format::RestorePlan;
 use holdfast_proto::v1;
-use holdfast_types::{     AsOf, BackupTemplate, ExclusionPatterns, Fault, Hlc, JobSpec, Refresh, RequestKey, RestoreJob,     RestoreSpec, RestoreTest, ScheduleId, ScratchMark, SourceName, TestSample, };
+use holdfast_types::{
+    AsOf, BackupTemplate, ExclusionPatterns, Fault, Hlc, JobSpec, Refresh, RequestKey, RestoreJob,
+    RestoreSpec, RestoreTest, ScheduleId, ScratchMark, SourceName, TestSample,
+};
 use std::collections::BTreeSet;
 
 use super::fallback::find_fallback;

@@ -354,7 +354,12 @@ fn every_problem_is_named_with_what_helps() {
                 health.status.holds[0].failed_checks = vec![v1::FailedCheck {
                     member: "m".to_owned(),
                     error: "wrong password (28P01)".to_owned(),
-                    error_kind: None,
+                    error_kind: Some(
+                        (&FaultKind::Server {
+                            sql_state: "28P01".to_owned(),
+                        })
+                            .into(),
+                    ),
                 }];
                 let second_chain = health.status.holds[0].clone();
                 health.status.holds.push(second_chain);

@@ -1,7 +1,7 @@
 //! SHOW BACKUPS, SHOW BACKUP and ALTER BACKUP.
 
 use holdfast_client::{point_row, v1, window_rows};
-use holdfast_types::{ Timestamp, printable};
+use holdfast_types::{Timestamp, printable};
 use std::collections::BTreeMap;
 
 use super::columns::list_recorded_options;

@@ -166,7 +166,7 @@ async fn a_backup_is_asked_for_as_it_was_written() {
                 "tables: [\"a.public.t\"]",
                 "new_table_name: \"v\"",
                 "into_schema: \"s\"",
-                "grants: Some(false)",
+                "name: \"grants\", values: [\"false\"]",
                 "members: [\"m0=m1\", \"m2\"]",
             ],
         ),

@@ -175,7 +175,7 @@ impl Revision {
     }
 
     /// Returns the table's stamp in the earlier description.
-    pub fn former_stamp(&self) -> Option<&RelationStamp> {
+    pub(crate) fn former_stamp(&self) -> Option<&RelationStamp> {
         self.before.as_ref()?.relation.stamp.as_ref()
     }
 

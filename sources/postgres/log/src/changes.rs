@@ -28,8 +28,8 @@ pub use event::{
 pub use line_binding::{ALWAYS, ColumnSpan, LineBinding, NameSpan};
 pub use line_samples::{LineCheck, LineSample, LineSampler, LineSamples, Misfit};
 pub use reader::{
-    CHUNK, ChangeStream, FLUSH_DEADLINE, SlotMessages, WindowRequest, chunks, peek_statement,
-    wait_until_flushed, wait_until_free,
+    CHUNK, ChangeStream, FLUSH_DEADLINE, SlotMessages, WindowRequest, chunks, wait_until_flushed,
+    wait_until_free,
 };
 pub use stored_messages::{CollectedMessages, MessageFilter, begun_by, erase_time, frame, unframe};
 pub use text_decoder::{TextDecoder, has_origins};

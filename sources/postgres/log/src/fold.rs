@@ -18,7 +18,7 @@ mod sorter;
 mod truncations;
 
 pub use as_of::{History, StateAtCommit};
-pub use changed_keys::{ChangedKeys, KeyCursor, TOUCHED_FILTER_MEMORY, TOUCHED_INDEX_MEMORY};
+pub use changed_keys::{ChangedKeys, KeyCursor};
 pub use net_changes::{FoldedRows, NetChanges, RelationRange};
 pub use record::{FoldEntry, Op, Version};
 pub use sorter::{DEFAULT_MEMORY, Sorter};

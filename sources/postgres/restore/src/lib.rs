@@ -84,10 +84,11 @@ pub use load::table_reads::{ReadRank, TableReads};
 pub use plan::condition::{describe_misfit, enclose, try_predicate};
 pub use plan::definitions::select_definitions;
 pub use plan::{
-    Finding, PlanLevel, RestoredDatabase, TablePlan, TargetFacts, keep_rights, limit_rights,
-    lone_children, may_create_databases, spare_missing_roles,
+    Finding, PlanLevel, RestoredDatabase, TablePlan, TargetFacts, limit_rights, lone_children,
+    may_create_databases,
 };
 pub(crate) use plan::{join_names, usable_tablespaces};
+pub(crate) use plan::{keep_rights, spare_missing_roles};
 
 pub use destination::name::RestoreName;
 pub(crate) use destination::pool::run_on_sessions;

@@ -50,11 +50,13 @@ pub use database::RestoredDatabase;
 pub use finding::{Finding, PlanLevel};
 pub(crate) use finding::{MISSING_ROLE, join_names, list_in_notes, merge_findings};
 pub(crate) use globals::GlobalsPlan;
-pub use missing_roles::spare_missing_roles;
-pub use rights::{keep_rights, limit_rights};
+pub(crate) use missing_roles::spare_missing_roles;
+pub(crate) use rights::keep_rights;
+pub use rights::limit_rights;
 pub use tables::TablePlan;
+pub use target_facts::roles;
+pub(crate) use target_facts::usable_tablespaces;
 pub use target_facts::{TargetFacts, may_create_databases};
-pub use target_facts::{roles, usable_tablespaces};
 
 /// The objects that a restore will create.
 pub struct ObjectPlan<'a> {

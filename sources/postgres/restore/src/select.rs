@@ -383,6 +383,6 @@ fn explain_missing(fault: Fault, taken_at: Option<Timestamp>, in_log: Option<Pos
         fault.message
     );
     Fault::new(ErrorCode::NotCovered, message).hint(format!(
-        "restore AS OF {taken_at} or later, or use its earlier name"
+        "restore as_of {taken_at} or later, or use its earlier name"
     ))
 }

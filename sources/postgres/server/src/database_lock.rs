@@ -116,7 +116,7 @@ impl Session {
     }
 
     /// Fails with `Unavailable` if such a statement waits. The caller must then close this session.
-    pub async fn check_database_unwanted(&self) -> Result<(), Fault> {
+    pub(crate) async fn check_database_unwanted(&self) -> Result<(), Fault> {
         if self.is_database_wanted().await? {
             return Err(yield_database());
         }

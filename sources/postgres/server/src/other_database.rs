@@ -11,7 +11,7 @@ use crate::session::{Purpose, Session, is_past_login, sql_state};
 use crate::text_row::{query_rows, run};
 
 /// The empty database that Holdfast creates on a server which has no other one to connect to.
-pub const LOBBY: &str = "holdfast_lobby";
+pub(crate) const LOBBY: &str = "holdfast_lobby";
 
 /// The names that are tried. A session in `template1` holds up each `CREATE DATABASE`, so it comes last.
 const USUAL_DATABASES: [&str; 4] = ["postgres", "defaultdb", LOBBY, "template1"];

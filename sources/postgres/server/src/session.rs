@@ -239,7 +239,7 @@ impl Session {
 
     /// Returns a handle that cancels this session's running statement.
     #[must_use]
-    pub fn canceller(&self) -> Canceller {
+    pub(crate) fn canceller(&self) -> Canceller {
         self.connection.canceller.clone()
     }
 

@@ -53,13 +53,18 @@ async fn put(log: &DatabaseLog, start: u64, end: u64, until: u64) -> Segment {
         parts: Vec::new(),
         tail: Bytes::from_static(b"changes"),
     };
-    log.put_segment(&segment).await.expect("a segment");
+    put_segment(&log, &segment).await;
     segment
 }
 
 async fn ends(log: &DatabaseLog, start: u64, until: Option<u64>) -> Vec<u64> {
     let run = log.run_from(start, until.map(Timestamp::from_millis)).await;
     run.expect("a listing").iter().map(|id| id.end).collect()
+}
+
+async fn put_segment(log: &DatabaseLog, segment: &Segment) {
+    let (upload, bytes) = log.prepare_segment(segment).await.expect("a segment");
+    upload.put(bytes).await.expect("an upload");
 }
 
 #[tokio::test]
@@ -103,7 +108,7 @@ async fn a_listing_can_be_limited_to_a_timeline() {
     let log = open(&store().await).await;
     let mut promoted = put(&log, 10, 30, 1).await;
     (promoted.id.timeline, promoted.id.end) = (2, 20);
-    log.put_segment(&promoted).await.expect("a segment");
+    put_segment(&log, &promoted).await;
     assert_eq!(ends(&log, 10, None).await, [20]);
     assert_eq!(ends(&log.clone().on_timeline(1), 10, None).await, [30]);
     assert!(ends(&log.on_timeline(3), 10, None).await.is_empty());
@@ -194,7 +199,7 @@ async fn put_packed(log: &DatabaseLog) -> (Vec<Segment>, Path) {
         next.id.sequence = number;
         next.id.start += 10;
         next.id.end += 10;
-        log.put_segment(&next).await.expect("a segment");
+        put_segment(&log, &next).await;
         segments.push(next);
     }
     stored.truncate(6);

@@ -125,7 +125,7 @@ impl Chain {
             format!("cannot restore as of {}: {reason}", show(asked)),
         )
         .hint(format!(
-            "restore AS OF another time: {nearest}{unusable}{later}"
+            "restore as_of another time: {nearest}{unusable}{later}"
         ))
     }
 

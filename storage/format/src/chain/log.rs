@@ -84,7 +84,7 @@ impl Chain {
             return Err(Fault::invalid(format!(
                 "{place} is a log position, but the backup's source has no log"
             ))
-            .hint("restore AS OF a time instead"));
+            .hint("restore as_of a time instead"));
         }
         let stretches = || {
             let links = self.links.iter().enumerate();

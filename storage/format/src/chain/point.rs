@@ -171,7 +171,7 @@ impl Chain {
         let end = |request| self.log_base(request).map(|base| base.end);
         match request {
             PointRequest::Time(_) if end(request) == end(&PointRequest::Latest) => {
-                fault.hint("restore AS OF 'latest', the end of the collected log")
+                fault.hint("restore as_of 'latest', the end of the collected log")
             }
             _ => fault,
         }

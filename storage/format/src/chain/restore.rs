@@ -409,10 +409,10 @@ impl<'chain> LayerContents<'chain> {
         };
         match nearest {
             Some(end) => format!(
-                "restore AS OF {}, the nearest backup that contains it",
+                "restore as_of {}, the nearest backup that contains it",
                 end.wall
             ),
-            None => "the backup contains it at other times: choose another AS OF".to_owned(),
+            None => "the backup contains it at other times: choose another as_of".to_owned(),
         }
     }
 

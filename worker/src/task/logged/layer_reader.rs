@@ -12,7 +12,11 @@ use holdfast_source::{
 };
 use holdfast_types::standby::Promotion;
 use holdfast_types::undo::LaterChain;
-use holdfast_types::{ BackupSpec, ByteCount, DatabaseName, DatabaseSummary, ErrorCode, Fault, HoldUse,     JobId, JobSpec, KeyRange, LayerPath, MemberName, Mismatch, ObjectRef, Position, RelationId,     RestoreJob, RestoreSpec, SegmentId, Target, Timestamp, };
+use holdfast_types::{
+    BackupSpec, ByteCount, DatabaseName, DatabaseSummary, ErrorCode, Fault, HoldUse, JobId,
+    JobSpec, KeyRange, LayerPath, MemberName, Mismatch, ObjectRef, Position, RelationId,
+    RestoreJob, RestoreSpec, SegmentId, Target, Timestamp,
+};
 use std::sync::Arc;
 use std::time::Duration;
 

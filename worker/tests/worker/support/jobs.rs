@@ -2,7 +2,11 @@
 
 use holdfast_format::{Layer, ManifestEntry};
 use holdfast_proto::{Lease, LeaseReport, LeaseReportBody, SpanWork, Work};
-use holdfast_types::{     BackupSpec, ByteCount, Fault, Findings, Hlc, JobId, JobSpec, KeyRange, LayerPath, Locality,     ParentLayer, PlannedSpan, Position, Relation, RestoreMember, RestoreSpec,     RowCount, SealedBytes, SettledDatabase, SourceKind, Target, VerifySpec, Window, };
+use holdfast_types::{
+    BackupSpec, ByteCount, Fault, Findings, Hlc, JobId, JobSpec, KeyRange, LayerPath, Locality,
+    ParentLayer, PlannedSpan, Position, Relation, RestoreMember, RestoreSpec, RowCount,
+    SealedBytes, SettledDatabase, SourceKind, Target, VerifySpec, Window,
+};
 use std::collections::BTreeMap;
 
 use super::{Conversation, DATABASE, PART, World, at, backup, checkpoint, grant, key, member};

@@ -161,7 +161,7 @@ impl RelationStamp {
 
     /// Whether the table had the same replica identity and constraint as its key. Their columns may have
     /// been renamed.
-    pub fn has_key_constraint_of(&self, then: &Self) -> bool {
+    pub(crate) fn has_key_constraint_of(&self, then: &Self) -> bool {
         let [own, other] = [self, then].map(|stamp| stamp.key.split(' ').take(2));
         own.eq(other)
     }

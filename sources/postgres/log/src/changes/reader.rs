@@ -93,7 +93,7 @@ pub fn chunks(window: &Range<WalPosition>) -> Vec<Range<WalPosition>> {
 
 /// Builds the statement that reads a window.
 #[must_use]
-pub fn peek_statement(request: &WindowRequest) -> String {
+pub(crate) fn peek_statement(request: &WindowRequest) -> String {
     let publications = identifier_list(request.publications.iter().map(String::as_str));
     let options = if publications.is_empty() {
         TEST_DECODING_OPTIONS

@@ -202,7 +202,7 @@ impl Translator {
 
     /// Whether the stream may end here.
     #[must_use]
-    pub fn is_between_transactions(&self) -> bool {
+    pub(crate) fn is_between_transactions(&self) -> bool {
         self.open.is_none()
     }
 

@@ -13,11 +13,11 @@ use crate::key::Key;
 
 /// The memory limit of the index over a fold's file, in bytes. Beyond it, the index becomes
 /// coarser.
-pub const TOUCHED_INDEX_MEMORY: usize = 8 << 20;
+pub(crate) const TOUCHED_INDEX_MEMORY: usize = 8 << 20;
 
 /// The maximum size of the Bloom filter, which answers most lookups without reading the file. It
 /// covers 8 million keys, and beyond them more lookups read the file.
-pub const TOUCHED_FILTER_MEMORY: u64 = 16 << 20;
+pub(crate) const TOUCHED_FILTER_MEMORY: u64 = 16 << 20;
 
 /// The minimum distance between two index entries, in bytes of the file. A lookup reads about that
 /// much, from the page cache, so keys may come in any order.

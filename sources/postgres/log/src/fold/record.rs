@@ -20,7 +20,7 @@ pub struct Version {
 impl Version {
     /// Whether both are versions of one row.
     #[must_use]
-    pub fn is_same_row(&self, other: &Self) -> bool {
+    pub(crate) fn is_same_row(&self, other: &Self) -> bool {
         self.relation == other.relation && self.key == other.key
     }
 }

@@ -87,7 +87,7 @@ impl DatabaseRestore {
     /// Sets the fallback name, used if a non-empty database already has the final name. No other
     /// database may ever get it.
     #[must_use]
-    pub fn or_named(mut self, spare: impl Into<String>) -> Self {
+    pub(crate) fn or_named(mut self, spare: impl Into<String>) -> Self {
         self.spare = Some(spare.into());
         self
     }

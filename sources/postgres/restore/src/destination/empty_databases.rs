@@ -65,7 +65,7 @@ impl RestoreServer {
     ///
     /// # Errors
     /// Transient errors.
-    pub async fn is_vacant(&self, database: &str) -> Result<bool, Fault> {
+    pub(crate) async fn is_vacant(&self, database: &str) -> Result<bool, Fault> {
         let session = self.maintenance().await?;
         let sql = format!(
             "SELECT FROM pg_catalog.pg_database WHERE datname = {} AND pg_catalog.pg_has_role(datdba, 'USAGE')",

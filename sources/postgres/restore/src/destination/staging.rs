@@ -75,7 +75,7 @@ pub struct TableRestore {
     pub tables: Arc<Vec<StagedTable>>,
     /// Maps each possible target schema to its hidden staging schema.
     pub(crate) stages: BTreeMap<String, String>,
-    pub(crate) requested: RestoreOptions,
+    pub(crate) requested: Box<RestoreOptions>,
     pub options: PlanOptions,
 }
 
@@ -134,13 +134,13 @@ impl TableRestore {
                 subscriptions: false,
                 ..PlanOptions::default()
             },
-            requested,
+            requested: Box::new(requested),
         }
     }
 
     /// Sets how names in the definitions are resolved, as recorded in the backup.
     #[must_use]
-    pub fn with_lookups(mut self, lookups: Lookups) -> Self {
+    pub(crate) fn with_lookups(mut self, lookups: Lookups) -> Self {
         self.options.lookups = lookups;
         self
     }
@@ -372,7 +372,10 @@ impl TableRestore {
     ///
     /// # Errors
     /// As [`Self::publish`].
-    pub async fn publish_into(&self, schemas: &BTreeMap<String, String>) -> Result<bool, Fault> {
+    pub(crate) async fn publish_into(
+        &self,
+        schemas: &BTreeMap<String, String>,
+    ) -> Result<bool, Fault> {
         let session = self.work_db.open().await?;
         if !self.work_db.marks.exist(&session).await? {
             return self.must_be_published(&session).await.map(|()| true);

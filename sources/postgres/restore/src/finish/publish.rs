@@ -142,7 +142,7 @@ impl DatabaseRestore {
     ///
     /// # Errors
     /// A query fails.
-    pub async fn published_name(&self, session: &Session) -> Result<Option<&str>, Fault> {
+    pub(crate) async fn published_name(&self, session: &Session) -> Result<Option<&str>, Fault> {
         let target = &self.work_db.target;
         if target.has_database(session, self.hidden()).await? {
             return Ok(None);

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 /// Assigns the objects of missing roles to the restoring role, and limits policies to the roles
 /// that exist. A policy with no remaining role is left out, because it must never apply to
 /// everyone. So is a missing role's user mapping. Returns the differences.
-pub fn spare_missing_roles(
+pub(crate) fn spare_missing_roles(
     archive: &mut Archive,
     owners: bool,
     exists: impl Fn(&str) -> bool,

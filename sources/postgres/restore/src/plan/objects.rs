@@ -9,7 +9,7 @@ use holdfast_postgres_schema::{Clause, Entry, Kind, is_kept, manual_sql};
 const AS_SUPERUSER: &str = "restore as a superuser";
 
 /// The hint for an owner that the restoring role cannot become.
-const BE_MEMBER: &str = "grant that role to the restoring role (create it first if it is part of the restore), or restore without owners, with owners = false";
+const BE_MEMBER: &str = "grant that role to the restoring role (create it first if it is part of the restore), or restore without owners, with --no-owner";
 
 /// Returns the finding for an entry, or `None` if it is not a separate object or was not requested.
 /// With `is_vital`, a failure blocks the restore.

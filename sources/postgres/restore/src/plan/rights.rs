@@ -65,7 +65,7 @@ const RIGHTS_ON_TABLES: &str = "SELECT,INSERT,UPDATE,DELETE,TRUNCATE,REFERENCES,
 /// Preserves privileges when restoring to a major version in which `ALL` includes more. Before
 /// `MAINTAIN` existed, only the owner could perform its operations, regardless of the owner's other
 /// privileges.
-pub fn keep_rights(archive: &mut Archive, from: u32, to: u32) {
+pub(crate) fn keep_rights(archive: &mut Archive, from: u32, to: u32) {
     if from >= MAINTAIN_SINCE || to < MAINTAIN_SINCE {
         return;
     }

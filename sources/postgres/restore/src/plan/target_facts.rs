@@ -75,7 +75,7 @@ pub async fn may_create_databases(session: &Session) -> Result<bool, Fault> {
 }
 
 /// Tablespaces that the role may use.
-pub async fn usable_tablespaces(session: &Session) -> Result<BTreeSet<String>, Fault> {
+pub(crate) async fn usable_tablespaces(session: &Session) -> Result<BTreeSet<String>, Fault> {
     let all = tablespaces(session).await?.into_iter();
     Ok(all
         .filter_map(|(name, is_usable)| is_usable.then_some(name))

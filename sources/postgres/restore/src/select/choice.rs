@@ -280,7 +280,7 @@ fn check_partitions(
             why.map_or("it could not be read", String::as_str)
         ),
     )
-    .hint("exclude it, or choose another AS OF"))
+    .hint("exclude it, or choose another as_of"))
 }
 
 fn name_of(database: &DatabaseName, entry: &RelationEntry) -> TableName {

@@ -358,7 +358,7 @@ impl LogRestore<'_> {
         }
         let last = selection.segments.last();
         Some(Finding {
-            help: last.map(|id| format!("restore AS OF {} to get them", id.until)),
+            help: last.map(|id| format!("restore as_of {} to get them", id.until)),
             ..Finding::flawed(ShortfallKind::OlderState, object, what)
         })
     }

@@ -119,7 +119,7 @@ impl UnknownObjects {
     /// Like [`Self::refuse`], for a point in the collected log.
     pub(super) fn refuse_from_log(&self, as_of: Position) -> Result<(), Fault> {
         let other = match self.covered_until {
-            Some(until) => format!("restore AS OF {until}, the last time that covers them"),
+            Some(until) => format!("restore as_of {until}, the last time that covers them"),
             None => "restore the end of a backup".to_owned(),
         };
         let hint = format!(
