@@ -65,7 +65,7 @@ options! {
 }
 
 options! {
-    /// What the user asks of a restore, or of an export.
+    /// What the user asks of a restore. An export offers only some of these.
     pub struct RestoreOptions {
         /// PostgreSQL: restore everything except the rows
         schema_only: bool as Switch { is_filter: true },

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use holdfast_types::{BackupSpec, BackupTemplate, JobSpec, RequestKey};
+use holdfast_types::{BackupOptions, BackupSpec, BackupTemplate, JobSpec, RequestKey};
 
 use super::Apply;
 use crate::job::Job;
@@ -66,18 +66,27 @@ impl Apply<'_> {
     }
 }
 
-/// Copies the settings that may change within a chain, and that a follower uses for itself or for
-/// the incrementals that it starts.
+/// Copies the settings that a follower uses for itself or for the incrementals that it starts.
 fn with_settings(spec: &BackupSpec, template: &BackupTemplate) -> BackupSpec {
-    let options = &template.options;
-    let mut spec = spec.clone();
-    spec.history = template.history;
-    spec.execution_locality = template.execution_locality.clone();
-    spec.options.recovery_point = options.recovery_point;
-    spec.options.point_budget = options.point_budget;
-    spec.options.alert_rows = options.alert_rows;
-    spec.options.strict = options.strict;
-    spec.options.give_up_after = options.give_up_after;
-    spec.options.split_tables = options.split_tables;
-    spec
+    let own = spec.options.clone();
+    let options = BackupOptions {
+        // These hold for a whole chain.
+        exclude: own.exclude,
+        globals: own.globals,
+        publication: own.publication,
+        no_chain: own.no_chain,
+        // These concern only the schedule's own runs.
+        description: own.description,
+        compare: own.compare,
+        compact: own.compact,
+        prove_limit_mib: own.prove_limit_mib,
+        refresh: own.refresh,
+        ..template.options.clone()
+    };
+    BackupSpec {
+        history: template.history,
+        execution_locality: template.execution_locality.clone(),
+        options,
+        ..spec.clone()
+    }
 }

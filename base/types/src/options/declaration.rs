@@ -71,7 +71,7 @@ pub struct JobOption {
     pub short: Option<char>,
     /// The label of its field in the console. Without one, it has no field.
     pub label: Option<&'static str>,
-    /// Whether it narrows what a job covers.
+    /// Whether a command's help lists it among the options that narrow what a job covers.
     pub is_filter: bool,
     /// Whether the layer's manifest records it. Lists of backups then show it in a column.
     pub is_recorded: bool,

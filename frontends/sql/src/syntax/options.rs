@@ -187,7 +187,7 @@ pub(crate) static BACKUP: LazyLock<OptionTable> = LazyLock::new(|| OptionTable {
     ],
 });
 
-/// The options of RESTORE.
+/// The options of RESTORE. A declared option needs no row, unless CockroachDB writes it in another form.
 pub(crate) static RESTORE: LazyLock<OptionTable> = LazyLock::new(|| OptionTable {
     options: with_job_options(
         RestoreOptions::list(),

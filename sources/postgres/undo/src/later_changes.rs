@@ -21,7 +21,7 @@ use super::moves::Commits;
 use super::report::ask;
 use super::undone_changes::TableChanges;
 use crate::planner::evidence::{Evidence, FilledTable, LaterUpdate, OldRows, Replacement, Sample};
-use crate::planner::thresholds::MIN_ROWS;
+use crate::planner::thresholds::{BULK_ROWS, MIN_VALUES};
 use crate::planner::timeline::{Timeline, Touch};
 
 /// The rows of a larger table are estimated, and not counted.
@@ -90,7 +90,7 @@ impl UndoComparison<'_> {
                 if matches!(
                     old.sample,
                     Sample::Taken {
-                        rows: ..MIN_ROWS,
+                        rows: ..MIN_VALUES,
                         ..
                     }
                 ) {
@@ -172,7 +172,7 @@ impl UndoComparison<'_> {
         let mut filter = WriteFilter {
             table: timeline.table.clone(),
             count: |counts| counts.updated,
-            min_rows: MIN_ROWS,
+            min_rows: BULK_ROWS,
             since: self.period.since,
             until: self.history.last().kept_until(),
         };
@@ -183,7 +183,7 @@ impl UndoComparison<'_> {
             filter.until = record.time;
             let small = self.list_later_writes(&filter).await?.into_iter();
             writes.extend(
-                small.filter(|write| write.rows < MIN_ROWS && Some(write.commit) < record.commit),
+                small.filter(|write| write.rows < BULK_ROWS && Some(write.commit) < record.commit),
             );
         }
         let updates = writes.into_iter().map(|write| LaterUpdate {

@@ -14,7 +14,7 @@ use super::schema_work::{is_destructive, name_transaction};
 use super::shortfalls::ShortfallKind;
 use super::undone_changes::{UndoneChanges, list};
 use crate::planner::deploys::{MigrationKind, classify_migrations};
-use crate::planner::thresholds::MIN_ROWS;
+use crate::planner::thresholds::BULK_ROWS;
 use crate::planner::timeline::describe_step;
 
 /// Whether the user has named each transaction of an undo.
@@ -65,7 +65,7 @@ pub(crate) async fn check(
             let min_rows = if kind == Some(MigrationKind::Data) {
                 1
             } else {
-                MIN_ROWS
+                BULK_ROWS
             };
             let previous = steps[..place].iter().rfind(|other| has_orm_record(other));
             let commits = previous.and_then(|other| other.commit)..step.commit;

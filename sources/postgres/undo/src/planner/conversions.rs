@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::thresholds::{BULK_SHARE, MIN_ROWS, MIN_VARIETY, SMALL_CHANGE, count_many};
+use super::thresholds::{CONVERTED_SHARE, MIN_VALUES, MIN_VARIETY, SMALL_CHANGE, count_many};
 
 /// A stored or live value. `None` is `NULL`.
 pub(crate) type Value<'a> = Option<&'a [u8]>;
@@ -59,7 +59,7 @@ impl<'a> ColumnSample<'a> {
         }
         let by_writer = self.list_groups(|change| Some(change.writer));
         let computed = by_writer.iter().filter(|group| is_varied(group));
-        if computed.map(Vec::len).sum::<usize>() as u64 * BULK_SHARE > rows {
+        if computed.map(Vec::len).sum::<usize>() as u64 * CONVERTED_SHARE > rows {
             return Ok(Some(Conversion::Computed));
         }
         let mut replaced: BTreeMap<Value<'a>, u64> = BTreeMap::new();
@@ -69,7 +69,7 @@ impl<'a> ColumnSample<'a> {
         // Code from before a deploy may write the old value for a while.
         replaced.retain(|old, count| {
             let left = self.live.iter().filter(|value| *value == old).count() as u64;
-            *count >= MIN_ROWS && left * BULK_SHARE <= *count
+            *count >= MIN_VALUES && left * CONVERTED_SHARE <= *count
         });
         Ok(if replaced.is_empty() {
             (self.changed.len() as u64 >= count_many(rows)).then_some(Conversion::Doubtful)
@@ -93,7 +93,7 @@ impl<'a> ColumnSample<'a> {
         }
         let groups = groups.into_values();
         groups
-            .filter(|group| group.len() as u64 >= MIN_ROWS)
+            .filter(|group| group.len() as u64 >= MIN_VALUES)
             .collect()
     }
 }

@@ -6,15 +6,18 @@
 
 use std::ops::{Range, RangeInclusive};
 
-/// A request writes a row and its few children, such as the lines of an order. This many rows in one transaction, or
-/// values that follow one rule, are seldom that.
-pub(crate) const MIN_ROWS: u64 = 10;
+/// A request writes a row and its few children, such as the lines of an order. A transaction with this many rows of
+/// one table is seldom that.
+pub(crate) const BULK_ROWS: u64 = 10;
+
+/// Fewer values than this may follow one rule by chance, and so may a smaller sample.
+pub(crate) const MIN_VALUES: u64 = 10;
 
 /// Statements that changed one in this many rows of a table count as a migration. A batch job of the application works
 /// on the recent rows, which are fewer in a table of some age.
-pub(crate) const BULK_SHARE: u64 = 10;
+pub(crate) const CONVERTED_SHARE: u64 = 10;
 
-/// A column that changed in one of this many rows is in doubt. It is smaller than [`BULK_SHARE`], because doubt
+/// A column that changed in one of this many rows is in doubt. It is smaller than [`CONVERTED_SHARE`], because doubt
 /// stops an undo only after a deploy, whose loop over the rows may have been cut short.
 const MANY_SHARE: u64 = 50;
 
@@ -26,17 +29,20 @@ pub(crate) const MIN_VARIETY: usize = 3;
 pub(crate) const SMALL_CHANGE: Range<f64> = 0.85..1.15;
 
 /// This many rows without a value in a new column show that no migration has filled it. One that had filled a
-/// [`BULK_SHARE`] of the table would have missed them all in one case of 37,000.
+/// [`CONVERTED_SHARE`] of the table would have missed them all in one case of 37,000.
 pub(crate) const ENOUGH_ROWS: u64 = 100;
 
 /// Returns how many of some rows are many. In a tiny table, that is half.
 pub(crate) fn count_many(rows: u64) -> u64 {
-    MIN_ROWS.min(rows.div_ceil(2)).max(rows / MANY_SHARE).max(1)
+    MIN_VALUES
+        .min(rows.div_ceil(2))
+        .max(rows / MANY_SHARE)
+        .max(1)
 }
 
 /// Returns how many rows are most of a table's. One request may write all rows of a tiny table.
 pub(crate) fn count_most(rows: u64) -> u64 {
-    MIN_ROWS.max(rows.div_ceil(2))
+    BULK_ROWS.max(rows.div_ceil(2))
 }
 
 /// Returns the sizes of a table that may be a copy of some rows. The rows are estimated, and a copy may filter them.

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 use super::deploys::{DeployStep, MigrationKind, RecordChange, classify_migrations};
 
-/// The later transactions that changed definitions or an ORM's record, as they concern one table.
+/// The later transactions that changed definitions or an ORM's record, as they concern one table. Those that only
+/// wrote rows are too many to list, so `later_writes` looks for them by a filter.
 #[derive(Debug, Clone)]
 pub(crate) struct Timeline<'a> {
     /// As `schema.table`.

@@ -10,7 +10,9 @@ use holdfast_types::{Shortfall, count_of};
 use super::conversions::Conversion;
 use super::deploys::MigrationKind;
 use super::evidence::{Evidence, LaterUpdate, NewColumn, OldRows, RewrittenValues, Sample};
-use super::thresholds::{BULK_SHARE, ENOUGH_ROWS, MIN_ROWS, bound_copy, count_most};
+use super::thresholds::{
+    BULK_ROWS, CONVERTED_SHARE, ENOUGH_ROWS, MIN_VALUES, bound_copy, count_most,
+};
 use super::timeline::{Touch, describe_step};
 use crate::shortfalls::{Remarks, ShortfallKind};
 use crate::undone_changes::list;
@@ -37,7 +39,7 @@ impl Verdict {
     /// Whether a migration may have given `filled` of some `rows` their values in a new column. Otherwise the
     /// application has written those few rows one by one.
     pub(crate) fn may_be_backfilled(&self, filled: u64, rows: u64) -> bool {
-        filled > 0 && (self.has_bulk_update || filled * BULK_SHARE >= rows)
+        filled > 0 && (self.has_bulk_update || filled * CONVERTED_SHARE >= rows)
     }
 }
 
@@ -70,7 +72,7 @@ impl Evidence<'_> {
         let mut lasting = self.timeline.lasting.iter();
         verdict.has_bulk_update = !self.is_logged
             || lasting.any(|step| self.timeline.count_updates(step) > 0)
-            || old.updates.iter().any(|update| update.rows >= MIN_ROWS);
+            || old.updates.iter().any(|update| update.rows >= BULK_ROWS);
         let new_columns = old.new_columns.iter();
         let mut missed: Vec<_> = new_columns
             .filter_map(|column| self.judge_new_column(old, column, &verdict))
@@ -255,7 +257,7 @@ impl Evidence<'_> {
                 ));
             }
         }
-        if *rows < MIN_ROWS {
+        if *rows < MIN_VALUES {
             remarks.shortfalls.extend(self.judge_update_sizes(old));
         }
     }

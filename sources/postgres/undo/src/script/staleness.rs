@@ -10,7 +10,7 @@ use holdfast_types::Fault;
 
 use crate::later_changes::sample::SAMPLE_BYTES;
 use crate::orm_records::write_deploy_test;
-use crate::planner::thresholds::{BULK_SHARE, MIN_ROWS};
+use crate::planner::thresholds::{BULK_ROWS, CONVERTED_SHARE};
 use crate::staging::text_of;
 use crate::writes::fail_if;
 use crate::{CONTEXT, UndoTable};
@@ -70,7 +70,7 @@ impl UndoTable {
 
     /// Returns the condition that rows are to be written, although a deploy has run since now, or later transactions
     /// have written many rows in bulk, or nearly all rows. A script cannot compare values, so it takes a loop over rows
-    /// for a migration only if that has left out less than a [`BULK_SHARE`].
+    /// for a migration only if that has left out less than a [`CONVERTED_SHARE`].
     async fn write_conversion_test(&self, session: &Session) -> Result<String, Fault> {
         let next = "SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())";
         let next = read_value(session, next).await?.parse();
@@ -83,8 +83,8 @@ impl UndoTable {
             has_deploy = write_deploy_test(session, next).await?,
             sample = self.write_sample(SAMPLE_BYTES),
             is_recent = is_recent_condition(next),
-            MIN_ROWS = MIN_ROWS,
-            BULK_SHARE = BULK_SHARE
+            BULK_ROWS = BULK_ROWS,
+            CONVERTED_SHARE = CONVERTED_SHARE
         ))
     }
 }
