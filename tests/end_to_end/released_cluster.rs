@@ -65,7 +65,11 @@ fn check_collection(spare: &ShopServer, release: u8) {
     run("restore ./c --to $SERVER/newest").assert_ok();
     assert_eq!(spare.server.psql("newest", CONTENTS), NEWEST);
     if release >= POINTS_AND_UNDO {
-        assert_ends(&run("changes ./c --since 2027-01-01"), 0, "50 deleted");
+        assert_ends(
+            &run("changes ./c --since 2027-01-01 --kind delete"),
+            0,
+            " 50 ",
+        );
         run("restore ./c --to $SERVER/gifts --as-of gifts").assert_ok();
         assert_eq!(spare.server.psql("gifts", CONTENTS), "100|10|20|2|invoice");
     }
@@ -77,9 +81,11 @@ fn check_release(release: u8, paused_restore: u64, resumed: &str) -> ShopServer 
     check_collection(&spare, release);
 
     let address = format!("127.0.0.1:{}", free_port());
+    // Only the upgrade from the first release asks to allow the paths in use.
+    let allowed = if release == 1 { "c" } else { "elsewhere" };
     let start = format!(
         "cd '{}' && exec env -u HOLDFAST_SECURE '{}' start --single --data-dir cluster --listen {address} \
-         --external-io-allow-dir elsewhere",
+         --external-io-allow-dir {allowed}",
         spare.directory.root().display(),
         holdfast_binary().display()
     );
@@ -108,7 +114,7 @@ fn check_release(release: u8, paused_restore: u64, resumed: &str) -> ShopServer 
     assert_ends(&run("schedule show nightly"), 0, keep);
     run("cert show-ca >ca.crt").assert_ok();
     for (user, role) in [("ann", "operator"), ("bob", "viewer")] {
-        let role = if release >= ROLES { role } else { "admin" };
+        let role = if release >= ROLES { role } else { "none" };
         let line = format!(
             "echo 'the password of {user}' | holdfast login {user} --ca-file ca.crt --password-file - && holdfast whoami"
         );

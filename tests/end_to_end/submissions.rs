@@ -2,6 +2,7 @@
 
 use holdfast_test_ports::free_port;
 use holdfast_tests::{Process, ShopServer, wait_until};
+use serde_json::Value;
 use std::collections::BTreeSet;
 
 const MASK: &str = "[public.orders]\nkeep = [\"id\"]\n";
@@ -149,17 +150,18 @@ impl Scene {
         text.replace("$MASK", mask).replace("$AFTER", after)
     }
 
+    /// Returns a text of the first JSON document that a command prints.
+    fn read_json(&self, line: &str, pointer: &str) -> String {
+        let output = self.run(line);
+        let mut documents = serde_json::Deserializer::from_str(&output).into_iter::<Value>();
+        let first = documents.next().and_then(Result::ok).expect(&output);
+        let text = first.pointer(pointer).and_then(Value::as_str);
+        text.expect(&output).to_owned()
+    }
+
     fn write(&self, file: &str, text: &str) {
         let path = self.shop.directory.root().join(file);
         std::fs::write(path, self.fill(text, [MASK, AFTER])).expect("a file");
-    }
-
-    /// Returns the first text in a command's JSON that has some words.
-    fn find_text(&self, line: &str, words: &str) -> String {
-        let output = self.run(line);
-        let found = output.lines().find(|line| line.contains(words));
-        let (_, text) = found.and_then(|line| line.split_once(": ")).expect(&output);
-        serde_json::from_str(text.trim_end_matches(',')).expect(&output)
     }
 }
 
@@ -188,9 +190,9 @@ fn flags_sql_and_a_fleet_file_submit_the_recorded_schedule() {
         scene.write("fleet.toml", &(servers + SCHEDULE_KEYS));
         scene.write("schedule.sql", SCHEDULE);
         scene.run(&line);
-        let shown = scene.find_text(
+        let shown = scene.read_json(
             "holdfast sql --json 'SHOW CREATE ALL SCHEDULES'",
-            "CREATE SCHEDULE",
+            "/create_statement",
         );
         let recorded = scene.fill(SCHEDULE, [MASK, AFTER]);
         assert_eq!(list_options(&shown), list_options(&recorded), "{line}");
@@ -218,7 +220,7 @@ fn flags_and_sql_submit_the_recorded_restores() {
         };
         scene.write(
             "restore.sql",
-            &format!("RESTORE {kind} {name} {alias} FROM LATEST IN '$PWD/c' INTO SOURCE spare WITH detached, {option} {sql}"),
+            &format!("RESTORE {kind} {name} {alias} FROM LATEST IN 'file://$PWD/c' INTO SOURCE spare WITH detached, {option} {sql}"),
         );
         for line in [
             format!(
@@ -227,7 +229,7 @@ fn flags_and_sql_submit_the_recorded_restores() {
             "holdfast sql <restore.sql".to_owned(),
         ] {
             scene.run(&line);
-            let shown = scene.find_text("holdfast job list --json", "\"description\"");
+            let shown = scene.read_json("holdfast job list --json", "/jobs/0/description");
             let (_, shown) = shown.split_once(" WITH ").expect(&shown);
             let recorded = scene.fill(sql, ["(2 lines, f6466669ce98)", "(1 line, 847acaf1b51d)"]);
             assert_eq!(list_options(shown), list_options(&recorded), "{line}");

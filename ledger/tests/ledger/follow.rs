@@ -158,6 +158,7 @@ pub(crate) fn point_commands() -> Vec<Command> {
             request: TimeRequest::Latest,
         });
     }
+    assert!(!chain.world.submission(spec.clone()).is_new());
     chain.world.submit(spec);
     let log = chain.world.log.into_iter();
     log.map(|(_, command)| command).collect()

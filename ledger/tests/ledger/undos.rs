@@ -93,6 +93,8 @@ pub(crate) fn customer_commands() -> Vec<Command> {
         rows: vec!["shops=7".to_owned()],
         links: vec!["jobs=".to_owned()],
     };
-    world.submit(make_undo(UndoPart::Whole, customer));
+    let spec = make_undo(UndoPart::Whole, customer);
+    assert!(!world.submission(spec.clone()).is_new());
+    world.submit(spec);
     world.log.into_iter().map(|(_, command)| command).collect()
 }

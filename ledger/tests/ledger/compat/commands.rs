@@ -330,7 +330,9 @@ pub(super) fn sample_commands() -> Vec<Command> {
 pub(super) fn plain_restore_commands() -> Vec<Command> {
     let mut world = World::new();
     world.done(Action::RaiseLevel { level: 4 });
-    world.submit(specs::restore("app", &["eu"]));
+    let spec = specs::restore("app", &["eu"]);
+    assert!(!world.submission(spec.clone()).is_new());
+    world.submit(spec);
     world.log.into_iter().map(|(_, command)| command).collect()
 }
 

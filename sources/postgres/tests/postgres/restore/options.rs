@@ -91,7 +91,7 @@ async fn what_belongs_to_roles_that_are_gone_is_refused_or_the_restoring_roles()
         },
         ..options()
     };
-    let restore = with(renamed(2000, &database, &name, None), mine);
+    let restore = with(renamed(2000, &database, &name, None), mine.clone());
     store.restore(&worker, &restore).await.expect("restored");
     let all_mine = owners(server, &name);
     assert!(
@@ -229,14 +229,13 @@ async fn sequences_of_others_come_along_without_their_owner_or_are_left_out_or_r
         options,
         ..renamed(job, &database, into, None)
     };
-    let plain = RestoreOptions::default();
     let unowned = RestoreOptions {
         skip_missing_sequence_owners: true,
-        ..plain
+        ..RestoreOptions::default()
     };
     let without = RestoreOptions {
         skip_missing_sequences: true,
-        ..plain
+        ..RestoreOptions::default()
     };
     let defaults = |database: &str| {
         server.psql(
@@ -248,7 +247,7 @@ async fn sequences_of_others_come_along_without_their_owner_or_are_left_out_or_r
 
     // Both the dry run and `begin` reject it and name the sequence.
     let other = server.create_database("borrowed1");
-    let restore = tables(2100, &other, &["borrower"], plain);
+    let restore = tables(2100, &other, &["borrower"], RestoreOptions::default());
     let check = worker.check(&restore, &store).await.expect("looked at");
     let (level, what) = said(&check, "sequence public.lender_id_seq");
     assert!(
@@ -261,7 +260,7 @@ async fn sequences_of_others_come_along_without_their_owner_or_are_left_out_or_r
     assert_eq!(hidden(server, 2100, &[&other]), "");
 
     // The sequence is restored without its owning column. Both sequences keep their values.
-    let restore = tables(2101, &other, &["borrower"], unowned);
+    let restore = tables(2101, &other, &["borrower"], unowned.clone());
     let check = worker.check(&restore, &store).await.expect("looked at");
     let (level, what) = said(&check, "sequence public.lender_id_seq");
     assert!(
@@ -309,7 +308,7 @@ async fn sequences_of_others_come_along_without_their_owner_or_are_left_out_or_r
 
     // Existing sequences are used regardless of the options.
     server.psql(&database, "DROP TABLE borrower, distant, ticketed");
-    let restore = tables(2104, &database, &all, plain);
+    let restore = tables(2104, &database, &all, RestoreOptions::default());
     let check = worker.check(&restore, &store).await.expect("looked at");
     let (_, what) = said(&check, "sequence far.free");
     assert!(what.contains("the existing one is used"), "{what}");
@@ -335,7 +334,7 @@ async fn rows_are_verified_and_written_nowhere() {
         ..RestoreOptions::default()
     };
     let name = format!("{database}_v");
-    let restore = with(renamed(2200, &database, &name, None), verify);
+    let restore = with(renamed(2200, &database, &name, None), verify.clone());
     // One worker stops part way and another resumes without rereading anything.
     let mut progress = LoadCounter {
         stop_at: Some(3),
@@ -360,7 +359,7 @@ async fn rows_are_verified_and_written_nowhere() {
     store.lose_rows(0);
     let plain = RestoreOptions {
         verify_data: false,
-        ..verify
+        ..verify.clone()
     };
     let name = format!("{database}_p");
     let restore = with(renamed(2201, &database, &name, None), plain);

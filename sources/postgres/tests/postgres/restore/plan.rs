@@ -143,11 +143,11 @@ async fn a_dry_run_refuses_what_a_restore_refuses_and_both_make_nothing() {
     .await;
     // Tables: a name that is taken, a name given to two tables, and missing dependencies.
     check(
-        &tables(&["app.customers"], &database, plain),
+        &tables(&["app.customers"], &database, plain.clone()),
         &["table app.customers"],
     )
     .await;
-    let mut both = tables(&["app.customers", "app.orders"], &other, plain);
+    let mut both = tables(&["app.customers", "app.orders"], &other, plain.clone());
     let one = || table(&database, "x.one");
     both.tables = BTreeMap::from([
         (table(&database, "app.customers"), one()),
@@ -156,11 +156,11 @@ async fn a_dry_run_refuses_what_a_restore_refuses_and_both_make_nothing() {
     check(&both, &["table x.one"]).await;
     let nowhere = format!("database {database}_gone");
     check(
-        &tables(&["app.orders"], &format!("{database}_gone"), plain),
+        &tables(&["app.orders"], &format!("{database}_gone"), plain.clone()),
         &[&nowhere],
     )
     .await;
-    let orders = tables(&["app.orders"], &other, plain);
+    let orders = tables(&["app.orders"], &other, plain.clone());
     let lacking = [
         "extension citext",
         "type kinds.colour",

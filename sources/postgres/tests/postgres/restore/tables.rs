@@ -2,7 +2,7 @@
 
 use holdfast_postgres_testing::Server;
 use holdfast_source::{LoggedRestore, LoggedSource, Notes, Steps};
-use holdfast_types::{BackupOptions, HoldId, JobId, RestoreOptions, Rights, TableName, Target};
+use holdfast_types::{HoldId, JobId, RestoreOptions, Rights, TableName, Target};
 use std::collections::BTreeMap;
 
 use crate::collection::Chain;
@@ -439,9 +439,9 @@ async fn tables_get_free_names_together_with_their_partitions() {
     let restore = LoggedRestore {
         target: Target::Tables(names.to_vec()),
         into_existing: true,
-        options: BackupOptions {
+        resolved: holdfast_types::Resolved {
             name_ending: Some("_old".to_owned()),
-            ..BackupOptions::default()
+            ..Default::default()
         },
         ..renamed(571, &database, &database, None)
     };
