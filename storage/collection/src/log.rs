@@ -21,7 +21,7 @@ mod upload;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_format::{CatalogFile, Segment, StoredSegment};
-use holdfast_types::{ByteCount, Fault, LayerPath, ObjectRef, RelationId, SegmentId, Timestamp};
+use holdfast_types::{Fault, LayerPath, ObjectRef, RelationId, SegmentId, Timestamp};
 use object_store::path::Path;
 use std::collections::BTreeSet;
 

@@ -43,7 +43,7 @@ use crate::difference::{
 };
 use crate::planner::merge_rules::AccidentPeriod;
 use crate::planner::row_marks::RowMarks;
-use crate::planner::verdict::Verdict;
+use crate::planner::verdict::LaterRisks;
 
 /// Why a table is not undone.
 pub(crate) enum Obstacle {
@@ -420,7 +420,7 @@ impl UndoComparison<'_> {
             has_key_change,
             number: earlier.len(),
             stored: layout.clone(),
-            verdict: Verdict::default(),
+            verdict: LaterRisks::default(),
             has_logged_undo: self.repairs.has_undo(layout.oid),
             returned_columns: ReturnedColumn::list(self.history, layout, &live, &columns),
             stale,

@@ -108,7 +108,7 @@ use self::staging::StagedRows;
 use self::triggers::TriggerMode;
 use crate::difference::TableDifference;
 use crate::planner::merge_rules::AccidentPeriod;
-use crate::planner::verdict::Verdict;
+use crate::planner::verdict::LaterRisks;
 
 /// The ratio between the time for which an undo locks its rows and the time that a plan takes to compare
 /// them. BENCHMARKS.md has the measurement.
@@ -131,7 +131,7 @@ struct UndoTable {
     has_key_change: bool,
     /// Why the comparison is not exact.
     doubt: Option<Shortfall>,
-    verdict: Verdict,
+    verdict: LaterRisks,
     /// Whether the log shows that an earlier undo has written some of its rows.
     has_logged_undo: bool,
     /// The statements that bring back the columns that a migration has dropped or rewritten.

@@ -53,7 +53,7 @@ async fn put(log: &DatabaseLog, start: u64, end: u64, until: u64) -> Segment {
         parts: Vec::new(),
         tail: Bytes::from_static(b"changes"),
     };
-    put_segment(&log, &segment).await;
+    put_segment(log, &segment).await;
     segment
 }
 
@@ -199,7 +199,7 @@ async fn put_packed(log: &DatabaseLog) -> (Vec<Segment>, Path) {
         next.id.sequence = number;
         next.id.start += 10;
         next.id.end += 10;
-        put_segment(&log, &next).await;
+        put_segment(log, &next).await;
         segments.push(next);
     }
     stored.truncate(6);

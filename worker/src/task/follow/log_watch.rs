@@ -34,7 +34,7 @@ pub(super) struct LogWatch {
 
 /// What the earlier rounds have found.
 #[derive(Default)]
-struct Found {
+struct EarlierRounds {
     /// The time of the last segment.
     until: Timestamp,
     /// The round in which each object that a segment names was last found.
@@ -78,7 +78,7 @@ impl LogWatch {
         queue: &UploadQueue<'_>,
         log: DatabaseLog,
     ) -> Halt {
-        let mut found = Found::default();
+        let mut found = EarlierRounds::default();
         let quiet_checks = u64::from(member.cadence.log_checks_per_quiet_check());
         let mut round = 0;
         loop {
@@ -108,7 +108,7 @@ impl LogWatch {
         &self,
         log: &DatabaseLog,
         queue: &UploadQueue<'_>,
-        found: &mut Found,
+        found: &mut EarlierRounds,
         round: u64,
     ) -> Result<Option<Fault>, Fault> {
         let mut segments = Vec::new();

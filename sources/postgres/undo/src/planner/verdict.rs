@@ -25,7 +25,7 @@ const COPY_REMEDY: &str =
 
 /// What later changes mean for the undo of one table.
 #[derive(Debug, Default)]
-pub(crate) struct Verdict {
+pub(crate) struct LaterRisks {
     /// These hold even if no row is written, because a conversion may have given wrong values their old look.
     pub(crate) always: Vec<Shortfall>,
     pub(crate) if_written: Remarks,
@@ -35,7 +35,7 @@ pub(crate) struct Verdict {
     has_bulk_update: bool,
 }
 
-impl Verdict {
+impl LaterRisks {
     /// Whether a migration may have given `filled` of some `rows` their values in a new column. Otherwise the
     /// application has written those few rows one by one.
     pub(crate) fn may_be_backfilled(&self, filled: u64, rows: u64) -> bool {
@@ -44,7 +44,7 @@ impl Verdict {
 }
 
 impl Evidence<'_> {
-    pub(crate) fn judge(&self) -> Verdict {
+    pub(crate) fn judge(&self) -> LaterRisks {
         let mut verdict = self.judge_causes();
         if let Some(old) = &self.old_rows {
             self.judge_sample(old, &mut verdict.if_written);
@@ -60,8 +60,8 @@ impl Evidence<'_> {
     }
 
     /// Judges the migrations that are known to have touched the table's values.
-    fn judge_causes(&self) -> Verdict {
-        let mut verdict = Verdict::default();
+    fn judge_causes(&self) -> LaterRisks {
+        let mut verdict = LaterRisks::default();
         verdict.always.extend(self.judge_rewrite());
         verdict.awaits_point = self.rewrite.as_ref().is_some_and(|own| !own.is_stored);
         verdict.always.extend(self.judge_replacement());
@@ -150,7 +150,7 @@ impl Evidence<'_> {
         &self,
         old: &OldRows,
         column: &NewColumn,
-        verdict: &Verdict,
+        verdict: &LaterRisks,
     ) -> Option<Shortfall> {
         let table = &self.timeline.table;
         let name = &column.name;
