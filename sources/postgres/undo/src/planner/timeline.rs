@@ -116,6 +116,16 @@ impl<'a> Timeline<'a> {
         last.map(|(record, _)| *record)
     }
 
+    /// Whether a commit lies between a migration's DDL and its record, where its other statements are.
+    pub(crate) fn is_within_migration(&self, commit: u64) -> bool {
+        self.lasting.windows(2).any(|pair| {
+            let [ddl, record] = [&pair[0], &pair[1]];
+            let is_loose =
+                !has_orm_record(ddl) && has_orm_record(record) && record.schema.is_empty();
+            is_loose && (ddl.commit..record.commit).contains(&Some(commit))
+        })
+    }
+
     /// Whether an ORM has recorded a migration in the transaction with a commit.
     pub(crate) fn has_record_at(&self, commit: u64) -> bool {
         let mut steps = self.all.iter();

@@ -4,7 +4,7 @@
 //! euros. An undo cannot repeat a migration, so each sign of one is a shortfall.
 
 use holdfast_postgres_log::summary::is_orm_record;
-use holdfast_types::changes::TransactionSummary;
+use holdfast_types::changes::{RowCounts, TransactionSummary};
 use holdfast_types::{Shortfall, count_of};
 
 use super::conversions::Conversion;
@@ -72,7 +72,9 @@ impl Evidence<'_> {
         let mut lasting = self.timeline.lasting.iter();
         verdict.has_bulk_update = !self.is_logged
             || lasting.any(|step| self.timeline.count_updates(step) > 0)
-            || old.updates.iter().any(|update| update.rows >= BULK_ROWS);
+            || old.updates.iter().any(|update| {
+                update.rows >= BULK_ROWS || self.timeline.is_within_migration(update.commit)
+            });
         let new_columns = old.new_columns.iter();
         let mut missed: Vec<_> = new_columns
             .filter_map(|column| self.judge_new_column(old, column, &verdict))
@@ -306,8 +308,13 @@ impl Evidence<'_> {
         // A statement for this table would have met some of its other rows, if as many were left as were damaged.
         let has_other_rows = old.live_rows >= old.deleted + 2 * old.updated;
         let is_of_others = |record: &TransactionSummary| {
-            let is_near = |name: &String| name == table || old.links.get(name) == Some(&true);
-            has_other_rows && describe_step(record).has_rows && !record.tables.keys().any(is_near)
+            // A table without any foreign key may depend on this one too, if the migration wrote about as many rows.
+            let is_near = |(name, counts): (&String, &RowCounts)| match old.links.get(name) {
+                _ if name == table => true,
+                Some(is_linked) => *is_linked,
+                None => bound_copy(old.live_rows).contains(&(counts.inserted + counts.updated)),
+            };
+            has_other_rows && describe_step(record).has_rows && !record.tables.iter().any(is_near)
         };
         let mut harmless = Vec::new();
         for (record, kind) in &self.timeline.recorded {

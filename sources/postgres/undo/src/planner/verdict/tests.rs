@@ -9,12 +9,12 @@ use crate::planner::timeline::Timeline;
 const UNCONVERTED: &str = "unconverted:public.orders";
 const NONE: [&str; 0] = [];
 
-/// A word is a transaction, numbered from 1. `d` is DDL, `o` and `u` update `orders` and `users`, and `+` and `-`
+/// A word is a transaction, numbered from 1. `d` is DDL, `o` and `u` update a row of `orders` and `users`, `U` many, and `+` and `-`
 /// change the ORM's record.
 fn parse_steps(steps: &str) -> Vec<TransactionSummary> {
     let parse = |(word, number): (&str, u32)| {
         let mut step = TransactionSummary {
-            commit: Some(number.into()),
+            commit: Some(u64::from(number) * 10),
             number: Some(number),
             time: Timestamp::default(),
             ..TransactionSummary::default()
@@ -23,7 +23,7 @@ fn parse_steps(steps: &str) -> Vec<TransactionSummary> {
             let mut counts = RowCounts::default();
             let (table, count) = match letter {
                 'o' => ("public.orders", &mut counts.updated),
-                'u' => ("public.users", &mut counts.updated),
+                'u' | 'U' => ("public.users", &mut counts.updated),
                 '+' => ("public.schema_migrations", &mut counts.inserted),
                 '-' => ("public.schema_migrations", &mut counts.deleted),
                 _ => {
@@ -32,7 +32,7 @@ fn parse_steps(steps: &str) -> Vec<TransactionSummary> {
                     continue;
                 }
             };
-            *count = 1;
+            *count = if letter == 'U' { 1000 } else { 1 };
             step.tables.insert(table.to_owned(), counts);
         }
         step
@@ -81,6 +81,7 @@ fn a_recorded_migration_counts_if_it_may_have_concerned_the_rows() {
         ("d+ o+", &["migration:2"]),
         ("+", &["migration:1"]),
         ("u+", &NONE),
+        ("U+", &["migration:1"]),
         ("o+ o-", &NONE),
     ] {
         assert_eq!(judge(steps, |_, _| ()), expected, "{steps}");
@@ -107,6 +108,21 @@ fn a_new_column_counts_if_it_was_filled_in_bulk_or_too_few_rows_tell() {
     assert_eq!(with(20, 1000, &[update(7, 20, false)]), [UNCONVERTED]);
     assert_eq!(with(100, 1000, &[]), [UNCONVERTED]);
     assert_eq!(with(0, 49, &[]), [UNCONVERTED]);
+}
+
+#[test]
+fn a_few_filled_rows_count_if_a_migration_ran_around_their_update() {
+    for (commit, expected) in [(15, &[UNCONVERTED][..]), (5, &NONE)] {
+        let found = judge("d +", |old, _| {
+            old.updates = vec![update(commit, 4, false)];
+            old.new_columns = vec![NewColumn {
+                filled: 4,
+                seen: 1000,
+                ..NewColumn::default()
+            }];
+        });
+        assert_eq!(found, expected);
+    }
 }
 
 #[test]
