@@ -305,6 +305,26 @@ const OTHER_CATALOGS: [&str; 7] = [
     "pg_shdescription",
 ];
 
+/// Returns the condition that a catalog's row is not about a temporary table, which no backup has.
+fn select_lasting(catalog: &str) -> String {
+    let is_lasting = |column: &str| format!("{column} NOT IN (SELECT oid FROM temporary)");
+    match catalog {
+        "pg_namespace" => "nspname !~ '^pg_(toast_)?temp_'".to_owned(),
+        "pg_class" => is_lasting("oid"),
+        // A table's array type has no `typrelid`.
+        "pg_type" => "typnamespace NOT IN (SELECT relnamespace FROM temporary)".to_owned(),
+        // Any other dependency changes only with its object's own row.
+        "pg_depend" => format!(
+            "deptype IN ('e', 'x') OR classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND {}",
+            is_lasting("objid")
+        ),
+        _ => match OF_RELATIONS.iter().find(|(name, ..)| *name == catalog) {
+            Some((_, column, ..)) => is_lasting(column),
+            None => "true".to_owned(),
+        },
+    }
+}
+
 /// Returns a digest of all catalog rows that the marks depend on, and of the rows of Holdfast's own
 /// publications. If the digest is unchanged, the marks are unchanged. The query needs no joins, so
 /// it is much cheaper than [`read`].
@@ -321,7 +341,8 @@ pub async fn digest(session: &Session) -> Result<String, Fault> {
     }
     let hash_writers = |name| {
         format!(
-            ",\n(SELECT pg_catalog.hash_array_extended(pg_catalog.array_agg(xmin), 0) FROM pg_catalog.{name})"
+            ",\n(SELECT pg_catalog.hash_array_extended(pg_catalog.array_agg(xmin), 0) FROM pg_catalog.{name} WHERE {})",
+            select_lasting(name)
         )
     };
     let sql = format!(

@@ -1,3 +1,4 @@
+use holdfast_postgres::schema::definition_marks;
 use holdfast_postgres::schema::system_catalog::{databases, read};
 use holdfast_postgres::server::layout::DefinitionReason as Only;
 use holdfast_postgres::server::layout::Handling::{Definition, Keyed, Whole};
@@ -306,4 +307,32 @@ async fn a_relation_that_is_gone_is_read_under_an_older_snapshot() {
         ["s.t"]
     );
     assert_eq!(relations[0].layout.columns.len(), 2);
+}
+
+#[tokio::test]
+async fn the_digest_of_definitions_sees_all_ddl_but_that_of_temporary_tables() {
+    let server = Server::of_test();
+    let database = server.create_database("digest");
+    let session = control(server, &database).await;
+    let schema = "SET search_path = public; CREATE TABLE t (id int PRIMARY KEY); CREATE SEQUENCE s; CREATE TEMPORARY TABLE first ()";
+    session.execute(schema).await.expect("a schema");
+    let read = async || definition_marks::digest(&session).await.expect("a digest");
+    let mut last = read().await;
+    for (statement, is_seen) in [
+        (
+            "CREATE TEMPORARY TABLE report (id serial PRIMARY KEY, note text DEFAULT 'x' CHECK (id > 0))",
+            false,
+        ),
+        ("DROP TABLE report", false),
+        ("ALTER SEQUENCE s OWNED BY t.id", true),
+        ("ALTER SEQUENCE s OWNED BY NONE", true),
+        ("ALTER EXTENSION plpgsql ADD TABLE t", true),
+        ("ALTER TABLE t ADD note text", true),
+        ("CREATE TYPE colour AS ENUM ()", true),
+    ] {
+        session.execute(statement).await.expect(statement);
+        let digest = read().await;
+        assert_eq!(digest != last, is_seen, "{statement}");
+        last = digest;
+    }
 }
