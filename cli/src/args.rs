@@ -523,33 +523,16 @@ mod tests {
     }
 
     #[test]
-    fn one_word_adds_changes_and_removes_and_the_released_ones_are_hidden() {
+    fn one_word_adds_changes_and_removes() {
         let root = Cli::command();
         // The embedded store speaks SQL's words, and a role is granted and revoked.
         let groups = root.get_subcommands();
         for group in groups.filter(|group| !["mvcc", "role", "store"].contains(&group.get_name())) {
             for verb in group.get_subcommands() {
                 let name = verb.get_name();
-                let is_released = ["create", "alter", "drop", "revoke"].contains(&name);
-                assert!(!is_released, "{} {name}", group.get_name());
+                let is_other_word = ["create", "alter", "drop", "revoke"].contains(&name);
+                assert!(!is_other_word, "{} {name}", group.get_name());
             }
-        }
-        for (released, current) in [
-            (
-                "undo shop --transaction 7 --yes",
-                "undo shop --transaction 7 --yes",
-            ),
-            (
-                "backups remove /b LATEST --yes",
-                "backups remove /b LATEST --yes",
-            ),
-            ("point add p", "point add p"),
-            ("token remove t", "token remove t"),
-            ("schedule remove 7", "schedule remove 7"),
-            ("cluster-key remove", "cluster-key remove"),
-        ] {
-            let read = |words| format!("{:?}", accepted(&format!("holdfast {words}")));
-            assert_eq!(read(released), read(current));
         }
     }
 

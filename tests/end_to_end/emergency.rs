@@ -167,7 +167,7 @@ async fn one_command_with_a_cluster_that_has_a_schedule() {
     let into = cluster.collection();
     let schedule = [
         "schedule",
-        "create",
+        "add",
         "fleet",
         "INTO",
         &into,

@@ -245,7 +245,7 @@ async fn a_standby_follows_and_is_promoted_without_its_source() {
 
     keeper.restart();
     assert_eq!(keeper.wait(PATIENCE), 0, "{}", keeper.log_tail());
-    assert_ends(&shop.run("create", ""), 1, "already exists");
+    assert_ends(&shop.run("add", ""), 1, "already exists");
     assert_eq!(shop.spare.psql("shop", "SELECT count(*) FROM orders"), "5");
 }
 

@@ -1,7 +1,7 @@
 //! Records what the documented flags, SQL options and fleet keys submit. Release 0.6.0 stores the same for each.
 
 use holdfast_test_ports::free_port;
-use holdfast_tests::{Process, ShopServer, wait_until};
+use holdfast_tests::{Process, ShopServer, assert_ends, wait_until};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -235,4 +235,39 @@ fn flags_and_sql_submit_the_recorded_restores() {
             assert_eq!(list_options(shown), list_options(&recorded), "{line}");
         }
     }
+}
+
+#[test]
+fn a_promotion_has_the_options_of_its_standby() {
+    let scene = Scene::start();
+    scene
+        .shop
+        .sql("CREATE ROLE app; GRANT SELECT ON orders TO app");
+    scene.run("holdfast backup shop --into $PWD/c");
+    let standby = "shop --from $PWD/c --into-source spare --new-db-name heir";
+    scene.run(&format!("holdfast standby add {standby} --no-grants"));
+    scene.run(&format!(
+        "holdfast standby promote {standby} --accept old-open"
+    ));
+    let may_read = "SELECT has_table_privilege('app', 'orders', 'SELECT')";
+    assert_eq!(scene.shop.server.psql("heir", may_read), "f");
+}
+
+#[test]
+fn an_option_without_effect_is_refused_and_sql_gets_its_hints_in_sql() {
+    let scene = Scene::start();
+    let add = "holdfast schedule add shop --into $PWD/c --label nightly --recurring @hourly --first-run 2100-01-01";
+    assert_ends(
+        &scene.types(&format!("{add} --no-chain")),
+        2,
+        "no_chain contradicts",
+    );
+    scene.run(add);
+    let update = "holdfast schedule update nightly --no-chain true";
+    assert_ends(&scene.types(update), 2, "no_chain contradicts");
+
+    scene.run("holdfast backup shop --into $PWD/once --no-chain");
+    let restore = "holdfast sql \"RESTORE DATABASE shop FROM LATEST IN 'file://$PWD/once'\"";
+    let refused = scene.types(restore);
+    assert!(refused.stderr.contains("new_db_name"), "{refused:?}");
 }

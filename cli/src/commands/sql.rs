@@ -48,16 +48,15 @@ pub(super) async fn run(
         biased;
         ended = running => match ended {
             Ok(()) => Ok(of_jobs),
-            Err(fault) if fault.code == ErrorCode::Cancelled && cancelled.is_cancelled() => {
-                context.output.error(&fault);
-                Ok(Exit::Interrupted)
+            Err(fault) => {
+                context.output.sql_error(&fault);
+                Ok(match of_jobs {
+                    _ if fault.code == ErrorCode::Cancelled && cancelled.is_cancelled() => Exit::Interrupted,
+                    Exit::Ok | Exit::Problems => Exit::of(&fault),
+                    // Execution stops at the first failed job.
+                    failed => failed,
+                })
             }
-            // A job failed. Execution stops at the first failed job.
-            Err(fault) if !matches!(of_jobs, Exit::Ok | Exit::Problems) => {
-                context.output.error(&fault);
-                Ok(of_jobs)
-            }
-            Err(fault) => Err(fault),
         },
         () = interrupted => Ok(Exit::Interrupted),
     }

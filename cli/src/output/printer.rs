@@ -86,8 +86,16 @@ impl Output {
         line_err(&self.error_text(fault));
     }
 
+    /// Like [`Self::error`], for a fault whose hint is worded in SQL.
+    pub(crate) fn sql_error(self, fault: &Fault) {
+        line_err(&self.write_error(fault, fault.hint.clone()));
+    }
+
     fn error_text(self, fault: &Fault) -> String {
-        let hint = fault.hint.as_deref().map(hints::in_flags);
+        self.write_error(fault, fault.hint.as_deref().map(hints::in_flags))
+    }
+
+    fn write_error(self, fault: &Fault, hint: Option<String>) -> String {
         if self.json {
             let error = ErrorBody {
                 code: fault.code.as_str(),

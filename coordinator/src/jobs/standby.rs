@@ -212,7 +212,15 @@ async fn submit_promotion(
     };
     let (mut spec, mut notes) = resolve(core, request, state_use).await?;
     call::check_promotion_on(&spec.source)?;
-    let RestoreOptions { rights, accept, .. } = spec.options();
+    let RestoreOptions {
+        mut rights, accept, ..
+    } = spec.options();
+    // A standby has no owners and privileges yet, so its options for them are those of its promotion.
+    if let Some(asked) = core.replica.read(|ledger| find_rights(ledger, &spec)) {
+        rights.owners &= asked.owners;
+        rights.grants &= asked.grants;
+        rights.skip_missing_roles |= asked.skip_missing_roles;
+    }
     let is_drill = accept.iter().any(|name| name == OLD_OPEN);
     spec.job = RestoreJob::Promotion {
         promotion,
@@ -229,6 +237,12 @@ async fn submit_promotion(
     }
     let submitted = propose(core, JobSpec::Restore(spec), key, core.env.clock.now()).await?;
     Ok(v1::SubmitJobResponse { notes, ..submitted })
+}
+
+/// Returns the rights that the last job for a standby was given.
+fn find_rights(ledger: &Ledger, spec: &RestoreSpec) -> Option<Rights> {
+    let mut standbys = ledger.jobs().rev().filter_map(StandbyJob::of);
+    Some(standbys.find(|own| own.has_standby_of(spec))?.rights)
 }
 
 fn read_delay(text: &str) -> Result<Millis, Fault> {

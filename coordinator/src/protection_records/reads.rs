@@ -1,7 +1,7 @@
 //! Records who reads the backups of a collection that a schedule writes to.
 
 use holdfast_collection::{ProtectionEvent, ProtectionRecord, RecordedRead};
-use holdfast_types::{AsOf, Fault, RestoreSpec, Target, count_of};
+use holdfast_types::{AsOf, Fault, RestoreJob, RestoreSpec, Target, count_of};
 use std::time::Duration;
 
 use crate::access::call;
@@ -18,7 +18,10 @@ pub(crate) async fn record_read(core: &Core, action: &str, spec: &RestoreSpec) {
     let by = call::find_principal().map(|principal| principal.to_string());
     let read = RecordedRead {
         action: action.to_owned(),
-        by: by.unwrap_or_else(|| core.config.local_caller.clone()),
+        by: match &spec.job {
+            RestoreJob::Refresh { .. } => "a schedule".to_owned(),
+            _ => by.unwrap_or_else(|| core.config.local_caller.clone()),
+        },
         objects: describe_objects(spec),
         as_of: AsOf::from(spec.as_of).to_string(),
     };

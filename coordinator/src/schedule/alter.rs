@@ -1,5 +1,6 @@
 //! Changing schedules.
 
+use super::create::check_no_chain;
 use holdfast_client::Cron;
 use holdfast_ledger::{Action, Ledger, RestoreTestChange, ScheduleRecord};
 use holdfast_proto::v1;
@@ -132,6 +133,10 @@ pub(crate) async fn alter(
     let options = change.options.as_ref();
     let needs_slots = matches!(change.pairing, Some(Pairing::Pair(..)))
         || options.is_some_and(|options| options.recovery_point.is_some());
+    let had_no_chain = full.template.options.no_chain;
+    if options.is_some_and(|options| options.no_chain && !had_no_chain) {
+        check_no_chain(needs_slots || full.partner.is_some())?;
+    }
     if needs_slots && full.keeps_no_hold() {
         Box::pin(coordinator.require_slot_limit(&full.template, &request.accept)).await?;
     }

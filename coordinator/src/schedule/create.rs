@@ -103,7 +103,11 @@ pub(crate) async fn create(
     let into = request.restore_test_into.clone();
     let accepted = request.accept.clone();
     let template = template(core, request, ignores_existing).await?;
-    if pace.incremental.is_some() || template.options.recovery_point.is_some() {
+    let needs_slots = pace.incremental.is_some() || template.options.recovery_point.is_some();
+    if template.options.no_chain {
+        check_no_chain(needs_slots)?;
+    }
+    if needs_slots {
         Box::pin(coordinator.require_slot_limit(&template, &accepted)).await?;
     }
     let test = RestoreTestOptions {
@@ -302,6 +306,17 @@ fn first_run(text: &str, pace: &Pace, now: Timestamp) -> Result<Timestamp, Fault
 pub(crate) fn next_of(cron: &Cron, now: Timestamp) -> Result<Timestamp, Fault> {
     cron.next_after(now)
         .ok_or_else(|| Fault::invalid(format!("'{cron}' matches no future time")))
+}
+
+/// Refuses the option `no_chain` where it could not take effect.
+pub(super) fn check_no_chain(needs_slots: bool) -> Result<(), Fault> {
+    if needs_slots {
+        let message = "no_chain contradicts the schedule's incrementals or its recovery point";
+        return Err(Fault::invalid(message).hint(
+            "leave it out: a schedule of only fulls without a recovery point keeps no chain",
+        ));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

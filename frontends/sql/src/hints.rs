@@ -2,8 +2,8 @@
 
 use holdfast_client::quote_text;
 use holdfast_types::{
-    BackupOptions, Fault, HintAction, HintCommand, HintPart, Options, RestoreOptions, ValueKind,
-    split_hint,
+    BackupOptions, Fault, HintAction, HintCommand, HintPart, Options, RestoreOptions, Timestamp,
+    ValueKind, split_hint,
 };
 
 use crate::syntax::options;
@@ -25,7 +25,7 @@ pub(crate) fn word_hint(fault: &Fault) -> Option<String> {
 pub(crate) fn in_statements(hint: &str) -> String {
     let word = |part: HintPart<'_>| {
         let worded = match &part {
-            HintPart::Text(_) => None,
+            HintPart::Text(word) => word.parse::<Timestamp>().ok().map(|_| quote_text(word)),
             HintPart::Command(command) => word_command(command),
             HintPart::Option { name, .. } => word_option(name),
         };
@@ -50,7 +50,7 @@ fn word_option(name: &str) -> Option<String> {
             _ => option.name.to_owned(),
         });
     }
-    let tables = [&options::BACKUP, &options::RESTORE];
+    let tables = [&*options::BACKUP, &*options::RESTORE, &options::UNDO];
     let mut known = tables.into_iter().flat_map(|table| table.options);
     known
         .any(|option| option.name == name)
@@ -135,6 +135,10 @@ mod tests {
             (
                 "restore as_of 'latest', with --no-owner or --exclude-table",
                 "restore AS OF SYSTEM TIME 'latest', with owners = false or exclude_tables",
+            ),
+            (
+                "restore as_of 2027-01-09T01:02:03.5Z, or use --on-conflict",
+                "restore AS OF SYSTEM TIME '2027-01-09T01:02:03.5Z', or use on_conflict",
             ),
             ("drop some: a, b", "drop some: a, b"),
             (

@@ -36,7 +36,7 @@ async fn a_promoted_standby_equals_a_restore() {
         let [from, state] = ["c", "keeper"].map(|name| directory.path(name));
         let words = [
             "standby",
-            "create",
+            "add",
             name,
             "FROM",
             &from,

@@ -71,15 +71,25 @@ pub(crate) async fn check_copy(
                 .hint("name another collection"),
         );
     }
-    let comparing = async {
-        let first = open_existing(core, first, access).await?;
-        let second = open_existing(core, &copy.to.collection, &copy.to.access).await?;
-        first.check_distinct_from(&second).await
-    };
     // A store may not exist yet, or be unreachable. They are compared again before each copy.
-    if let Ok(Err(fault)) = tokio::time::timeout(COMPARISON_TIMEOUT, Box::pin(comparing)).await
-        && fault.code == ErrorCode::InvalidArgument
-    {
+    let comparing = async {
+        let second = match open_existing(core, &copy.to.collection, &copy.to.access).await {
+            // This process does not allow the place.
+            Err(fault) if fault.code == ErrorCode::FailedPrecondition => return Some(fault),
+            opened => opened,
+        };
+        let compared = async {
+            open_existing(core, first, access)
+                .await?
+                .check_distinct_from(&second?)
+                .await
+        };
+        compared
+            .await
+            .err()
+            .filter(|fault| fault.code == ErrorCode::InvalidArgument)
+    };
+    if let Ok(Some(fault)) = tokio::time::timeout(COMPARISON_TIMEOUT, Box::pin(comparing)).await {
         return Err(fault);
     }
     let tiers = copy.to.access.tiers();
