@@ -42,6 +42,7 @@ mod released_cluster;
 mod released_collection;
 mod restore_test;
 mod retention;
+mod round_trips;
 mod scenarios;
 mod schedules;
 mod security;

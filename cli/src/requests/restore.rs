@@ -9,6 +9,7 @@ use holdfast_client::{ControlApi, Zone, v1};
 use holdfast_postgres_local::server_address::{ServerAddress, is_server_address};
 use holdfast_types::{ALL_DATABASES, ErrorCode, Fault, Options};
 use std::collections::BTreeSet;
+use tokio::sync::OnceCell;
 
 use super::fields::{print_resolved_time, wire_target, wire_text};
 use super::known_backups::{find_collection, list_sources_if_any, resolve_source_name};
@@ -42,6 +43,8 @@ pub(crate) struct RestoreInvocation {
     utc_offset: i32,
     /// The collection as typed, if no `FROM` precedes it to select its whole content.
     open: Option<String>,
+    /// The chain to restore, once it was needed.
+    shown: OnceCell<v1::ShowBackupResponse>,
 }
 
 /// Finds a command's collection and keys, and its server if that is given by its address.
@@ -133,6 +136,7 @@ pub(crate) async fn read_invocation(
     }
     let now = context.env.clock.now();
     let request = RestoreInvocation {
+        shown: OnceCell::new(),
         utc_offset: Zone::of_machine().utc_offset(arguments.time(), now),
         arguments,
         encryption,
@@ -276,9 +280,17 @@ impl RestoreInvocation {
     /// Describes the chain to restore. If the keys do not open the newest one,
     /// describes the newest that they do open.
     async fn show_chain(&self, api: &dyn ControlApi) -> Result<v1::ShowBackupResponse, Fault> {
+        self.shown
+            .get_or_try_init(|| self.ask_for_chain(api))
+            .await
+            .cloned()
+    }
+
+    async fn ask_for_chain(&self, api: &dyn ControlApi) -> Result<v1::ShowBackupResponse, Fault> {
         let show = |subdir: &str| {
             api.show_backup(v1::ShowBackupRequest {
                 as_of: String::new(),
+                log_windows: self.needs_log_end(),
                 ..self.chain(subdir)
             })
         };

@@ -1,7 +1,9 @@
 //! Client views of collections. Any node reads them directly from the collections.
 
+use futures::FutureExt;
+use futures::future::try_join3;
 use futures::{StreamExt, TryStreamExt};
-use holdfast_collection::{BackupId, ChainSummary, CollectionStore, VerifyReport};
+use holdfast_collection::{BackupId, ChainSummary, CollectionStore, Freshness, VerifyReport};
 use holdfast_format::{
     Layer, LayerRelation, Manifest, ManifestEntry, ManifestMember, PointRequest,
     describe_unreachable_log,
@@ -223,7 +225,10 @@ pub(super) async fn show_chain(
 ) -> Result<v1::ShowBackupResponse, Fault> {
     let keys = ReadKeys::parse(request.encryption)?;
     let collection = Collection::to_restore(core, &request.collection, &request.more_collections)?;
-    let store = core.open_existing(&collection).await?;
+    let mut store = core.open_existing(&collection).await?;
+    if !request.check_files {
+        store = store.with_cache(Freshness::Recent);
+    }
     let subdir = match request.subdir.as_str() {
         "" => "LATEST",
         text => text,
@@ -233,17 +238,31 @@ pub(super) async fn show_chain(
     let open = keys.open(core, &collection, &store, &chosen.full).await?;
     let store = open.store;
     let chain = core.bounded(&what, store.load_chosen(&chosen)).await?;
-    let mut problems: Vec<String> = match chosen.last {
-        Some(_) => chain
-            .broken()
-            .iter()
-            .map(|(_, fault)| fault.to_string())
-            .collect(),
-        None => {
-            let lost = core.bounded(&what, store.lost_layers(&chain)).await?;
-            lost.iter().map(|layer| layer.fault.to_string()).collect()
+    let lost = async {
+        if chosen.last.is_some() {
+            return Ok(chain
+                .broken()
+                .iter()
+                .map(|(_, fault)| fault.to_string())
+                .collect());
+        }
+        let lost = core.bounded(&what, store.lost_layers(&chain)).await?;
+        Ok(lost.iter().map(|layer| layer.fault.to_string()).collect())
+    };
+    let runs = async {
+        let Some(newest) = chain.last() else {
+            return Ok(Vec::new());
+        };
+        let listing = runs_after(&store, &newest.manifest, |_, _| true, None);
+        match bounded_by(MANY_CALLS_TIMEOUT, &what, Box::pin(listing)).await {
+            // A member's store was not given, so its log is unknown.
+            Err(fault) if fault.code == ErrorCode::NotFound => Ok(Vec::new()),
+            other => other,
         }
     };
+    let file_lists = store.read_file_lists_ahead(&chain).map(Ok);
+    let (mut problems, runs, ()): (Vec<String>, _, _) =
+        try_join3(Box::pin(lost), Box::pin(runs), Box::pin(file_lists)).await?;
     let as_of = match request.as_of.as_str() {
         "" => Ok(None),
         text => match text.parse::<AsOf>()?.resolve(core.env.clock.now()) {
@@ -280,14 +299,7 @@ pub(super) async fn show_chain(
     let problems_left_out = findings.objects.saturating_sub(findings.named.len() as u64);
     problems.extend(findings.named);
     let mut restorable = chain.restorable();
-    let mut runs = Vec::new();
     if let Some(newest) = chain.last().map(|layer| &layer.manifest) {
-        let listing = runs_after(&store, newest, |_, _| true, None);
-        runs = match bounded_by(MANY_CALLS_TIMEOUT, &what, Box::pin(listing)).await {
-            // A member's store was not given, so its log is unknown.
-            Err(fault) if fault.code == ErrorCode::NotFound => Vec::new(),
-            other => other?,
-        };
         let latest = chain.choose_point(&PointRequest::Latest, &runs)?;
         let until = if latest.segments.is_empty() {
             None

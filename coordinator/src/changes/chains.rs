@@ -1,7 +1,7 @@
 //! Opens the chains that may have the changes of a period, and asks workers about them.
 
 use futures::{StreamExt, TryStreamExt, stream};
-use holdfast_collection::{ChainSelection, ChainSummary, CollectionStore};
+use holdfast_collection::{ChainSelection, ChainSummary, CollectionStore, Freshness};
 use holdfast_format::ManifestMember;
 use holdfast_proto::{ChangeOrder, ChangeQuery, WorkerRequest, to_json};
 use holdfast_types::{
@@ -106,6 +106,7 @@ impl<'a> ChainSearch<'a> {
     pub(crate) async fn begin(core: &'a Core, request: &'a ChangeRequest) -> Result<Self, Fault> {
         catch_up(core).await?;
         let store = core.open_existing(&request.collection).await?;
+        let store = store.with_cache(Freshness::Recent);
         let what = format!("reading the chains in {}", request.collection);
         let mut remaining = core.bounded(what, store.summaries()).await?;
         if remaining.is_empty() {

@@ -14,6 +14,7 @@ mod request;
 mod scratch;
 mod shortfalls;
 
+use futures::future::try_join;
 use holdfast_format::{Chain, Manifest, RestorePlan};
 use holdfast_proto::v1;
 use holdfast_types::mask::MaskSecret;
@@ -177,12 +178,16 @@ async fn resolve(
     let newest = newest_layer(&found.chain, &plan)?;
     let exclude = parsed.options.exclude.read()?;
     check_missing(newest, &parsed.target, &parsed.members, &exclude)?;
-    let mut shortfalls = Box::pin(find_moves(core, parsed, &found, newest)).await?;
-    shortfalls.extend(commits.shortfalls);
-    if parsed.state_use != StateUse::Standby {
-        shortfalls.extend(Box::pin(find_shortfalls(core, parsed, &found, plan.at)).await?);
-        shortfalls.extend(Box::pin(describe_losses(core, parsed, &found)).await?);
-    }
+    let of_state = async {
+        if parsed.state_use == StateUse::Standby {
+            return Ok(Default::default());
+        }
+        let lost = Box::pin(find_shortfalls(core, parsed, &found, plan.at));
+        try_join(lost, Box::pin(describe_losses(core, parsed, &found))).await
+    };
+    let moves = Box::pin(find_moves(core, parsed, &found, newest));
+    let (mut shortfalls, (lost, losses)) = try_join(moves, of_state).await?;
+    shortfalls.extend([commits.shortfalls, lost, losses].into_iter().flatten());
     if log_point.is_none() {
         shortfalls.extend(find_departed_tables(parsed, &found.chain, &plan, newest)?);
     }

@@ -144,6 +144,14 @@ pub trait LogReader: Debug + Send + Sync {
         start: u64,
     ) -> Result<Vec<SegmentId>, Fault>;
 
+    /// Lists at least all segments of a timeline from `start` on, also those behind a gap, in any order.
+    async fn list_from(
+        &self,
+        database: RelationId,
+        timeline: u32,
+        start: u64,
+    ) -> Result<Vec<SegmentId>, Fault>;
+
     /// Returns the segments that continue the log from `start` without a gap, up to the first that
     /// reaches `last`.
     async fn segments_to(

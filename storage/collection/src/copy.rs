@@ -29,6 +29,10 @@ pub use log::{LogScan, LogToCopy};
 /// The number of objects that one call copies at once.
 const AT_ONCE: usize = 3;
 
+/// The same for objects of up to this size, whose time is that of the round trips.
+const SMALL_AT_ONCE: usize = 16;
+const SMALL_BYTES: ByteCount = ByteCount(1 << 20);
+
 /// An object of the collection that is read.
 #[derive(Debug, Clone)]
 pub struct ObjectToCopy {
@@ -183,7 +187,9 @@ impl ChainCopier {
             .iter()
             .map(|object| self.copy_object(object))
             .collect();
-        let mut copies = stream::iter(copies).buffer_unordered(AT_ONCE);
+        let are_small = objects.iter().all(|object| object.length <= SMALL_BYTES);
+        let at_once = if are_small { SMALL_AT_ONCE } else { AT_ONCE };
+        let mut copies = stream::iter(copies).buffer_unordered(at_once);
         let mut damage = FirstDamage::default();
         let mut bytes = ByteCount(0);
         while let Some(copied) = copies.next().await {

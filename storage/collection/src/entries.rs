@@ -2,12 +2,12 @@
 
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
-use holdfast_format::{Frame, Layer, ManifestEntry, PartReader, PartRef};
+use holdfast_format::{Chain, Frame, Layer, ManifestEntry, PartReader, PartRef};
 use holdfast_types::{ErrorCode, Fault, LayerPath};
 use object_store::path::Path;
 
 use crate::layout;
-use crate::store::{CollectionStore, READS, damaged};
+use crate::store::{CollectionStore, LAYERS_AT_ONCE, READS, damaged};
 
 /// The number of bytes of a file list that are held in memory at once.
 const WINDOW: u64 = 1 << 20;
@@ -58,6 +58,18 @@ impl CollectionStore {
         });
         entries.boxed()
     }
+
+    /// Puts the beginning of each layer's file list into the cache, which is all of most. It leaves errors to the reader.
+    pub async fn read_file_lists_ahead(&self, chain: &Chain) {
+        let layers = chain.all_layers().filter(|_| self.is_cached());
+        let reads: Vec<_> = layers
+            .map(|layer| self.entries(layer).into_future())
+            .collect();
+        stream::iter(reads)
+            .buffer_unordered(LAYERS_AT_ONCE)
+            .count()
+            .await;
+    }
 }
 
 impl EntryCursor {
@@ -94,6 +106,7 @@ impl EntryCursor {
                     if matches!(fault.code, ErrorCode::Corrupted | ErrorCode::Unsupported)
                         && open.attempt < READS =>
                 {
+                    open.store.distrust_cache();
                     open.attempt += 1;
                     open.offset = open.reader.rewind();
                 }
@@ -152,6 +165,7 @@ impl OpenPart {
             let sound = self.reader.rewind();
             let is_short = sound < frame.length() && self.attempt < READS;
             if is_short {
+                store.distrust_cache();
                 self.attempt += 1;
                 self.offset = sound;
             }

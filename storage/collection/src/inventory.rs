@@ -191,13 +191,17 @@ impl CollectionStore {
         &self,
         path: &LayerPath,
     ) -> Result<BTreeMap<Path, u64>, Fault> {
-        let mut found = BTreeMap::new();
         let data = layout::data(path);
-        for (name, length) in self.list_objects::<DataName>(&data).await? {
+        let parts = layout::parts(path);
+        let (of_data, of_parts) = futures::try_join!(
+            Box::pin(self.list_objects::<DataName>(&data)),
+            Box::pin(self.list_objects::<PartName>(&parts))
+        )?;
+        let mut found = BTreeMap::new();
+        for (name, length) in of_data {
             found.insert(data.clone().join(name.to_string()), length);
         }
-        let parts = layout::parts(path);
-        for (name, length) in self.list_objects::<PartName>(&parts).await? {
+        for (name, length) in of_parts {
             found.insert(parts.clone().join(name.to_string()), length);
         }
         Ok(found)

@@ -9,6 +9,7 @@ use holdfast_format::{
 use holdfast_types::{ByteCount, Digest, ErrorCode, Fault, LayerPath, ObjectKind, ObjectRef};
 use object_store::path::Path;
 
+use crate::cache::{MAX_ENTRY, MAX_WHOLE};
 use crate::claim::Claim;
 use crate::layout;
 use crate::names::{DataName, PartName};
@@ -344,6 +345,20 @@ impl CollectionStore {
         } else {
             envelope.open(at.as_ref(), bytes)
         }
+    }
+
+    /// Puts into the cache what a reader of an object asks for first: a small object, or the index of a large one. It
+    /// leaves errors to that reader.
+    pub async fn read_ahead(&self, path: &LayerPath, object: &ObjectRef) {
+        let at = layout::data(path).join(object.name.as_str());
+        let _ = match (object.kind(), object.length.0) {
+            (_, length @ ..=MAX_WHOLE) | (ObjectKind::Catalog, length @ ..=MAX_ENTRY) => {
+                self.get_once(&at, Some(length)).await.map(drop)
+            }
+            (ObjectKind::Rows, _) => Box::pin(self.open_span(path, object)).await.map(drop),
+            (ObjectKind::Tuples, _) => Box::pin(self.open_tuples(path, object)).await.map(drop),
+            (ObjectKind::Catalog, _) => Ok(()),
+        };
     }
 
     /// Frames an object whose bytes have this digest.

@@ -16,6 +16,7 @@
 #![warn(missing_debug_implementations)]
 
 mod backup_id;
+mod cache;
 mod census;
 mod claim;
 mod cloud;
@@ -65,6 +66,7 @@ mod verify;
 mod work_files;
 
 pub use backup_id::BackupId;
+pub use cache::{Freshness, ObjectCache};
 pub use census::{Census, DatabaseCensus, MemberCensus};
 pub use claim::Claim;
 pub use copy::{ChainCopier, LogScan, LogToCopy, ObjectToCopy};
@@ -89,7 +91,7 @@ pub use provider::{StoreProvider, SystemStores};
 pub use residency::{Amount, ResidencyReport, StoreHoldings};
 pub use scope::{LayerScope, ScopeItem};
 pub use span_object::SpanObject;
-pub use store::CollectionStore;
+pub use store::{CollectionStore, LAYERS_AT_ONCE};
 pub use succession::TakenUpChain;
 pub use sweep::SweepReport;
 pub use test_records::{RecordedRestore, TestOutcome, TestRecord, TestRecordName};

@@ -1,7 +1,7 @@
 //! Finding layers and chains.
 
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt};
+use futures::{StreamExt, TryStreamExt, try_join};
 use holdfast_format::Chain;
 use holdfast_types::{ErrorCode, Fault, FaultKind, Hlc, LayerPath};
 use object_store::path::Path;
@@ -12,7 +12,7 @@ use crate::backup_id::BackupId;
 use crate::deadline::within;
 use crate::layout::{self, IndexLine};
 use crate::names::{is_full_component, is_full_subdir, is_incremental_component, named_end};
-use crate::store::{CONCURRENCY, CollectionStore, LIST_DEADLINE, damaged};
+use crate::store::{CONCURRENCY, CollectionStore, LAYERS_AT_ONCE, LIST_DEADLINE, damaged};
 
 /// The summary of a chain in a listing.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -93,8 +93,12 @@ impl CollectionStore {
     /// # Errors
     /// The store's error.
     pub async fn summaries(&self) -> Result<Vec<ChainSummary>, Fault> {
-        let directories = self.list_fulls_below(Path::default()).await?;
-        let known = self.index(&Path::from(layout::INDEX)).await?;
+        let index = Path::from(layout::INDEX);
+        let (directories, known, expired) = try_join!(
+            Box::pin(self.list_fulls_below(Path::default())),
+            Box::pin(self.index(&index)),
+            Box::pin(self.expired())
+        )?;
         let mut chains: BTreeMap<&str, ChainSummary> = BTreeMap::new();
         for (path, line) in &known {
             let chain = chains.entry(&path.full).or_insert_with(|| ChainSummary {
@@ -110,7 +114,6 @@ impl CollectionStore {
             chain.is_sealed |= line.is_sealed;
         }
         let mut found = Vec::new();
-        let expired = self.expired().await?;
         for directory in directories {
             let full = LayerPath::full(directory.to_string());
             if expired.contains(&full.full) {
@@ -235,10 +238,14 @@ impl CollectionStore {
             ))
             .hint("write it as YYYY/MM/DD-HHMMSS.ss, or LATEST"));
         }
-        self.check_not_expired(full).await?;
+        let index = layout::index_of(full);
+        let ((), incrementals, known) = try_join!(
+            Box::pin(self.check_not_expired(full)),
+            Box::pin(self.list_incrementals(full)),
+            Box::pin(self.index(&index))
+        )?;
         let mut layers = vec![LayerPath::full(full)];
-        layers.extend(self.list_incrementals(full).await?);
-        let known = self.index(&layout::index_of(full)).await?;
+        layers.extend(incrementals);
         let found = self.finished(layers, &known).await?;
         if found.first().is_some_and(|path| path.incremental.is_none()) {
             Ok(found)
@@ -299,7 +306,7 @@ impl CollectionStore {
                 let loaded = self.load_layer(&path).await;
                 (path, loaded)
             })
-            .buffered(CONCURRENCY);
+            .buffered(LAYERS_AT_ONCE);
         let mut layers = Vec::new();
         let mut damaged = Vec::new();
         while let Some((path, loaded)) = loads.next().await {
@@ -359,8 +366,11 @@ impl CollectionStore {
     /// Returns the newest full that is really there. A partial copy of a collection may lack the
     /// pointer to it, or the full that the newest pointer names.
     async fn find_newest_full(&self) -> Result<String, Fault> {
-        let expired = self.expired().await?;
-        for directory in self.list_fulls_below(Path::default()).await?.iter().rev() {
+        let (expired, fulls) = try_join!(
+            Box::pin(self.expired()),
+            Box::pin(self.list_fulls_below(Path::default()))
+        )?;
+        for directory in fulls.iter().rev() {
             let path = LayerPath::full(directory.to_string());
             if !expired.contains(&path.full) && self.has_manifest(&path).await? {
                 return Ok(path.full);

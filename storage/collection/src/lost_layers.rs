@@ -2,6 +2,8 @@
 //! leaves such traces: index entries, and the incrementals or log of a missing full. A copy job
 //! records each layer and segment that it could not get.
 
+use futures::future::try_join_all;
+use futures::try_join;
 use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_format::Chain;
 use holdfast_types::{ErrorCode, Fault, Hlc, LayerPath, SegmentId};
@@ -113,9 +115,9 @@ impl CollectionStore {
         &self,
         full: &str,
     ) -> Result<BTreeMap<LayerPath, IndexLine>, Fault> {
-        let mut recorded = self.index(&layout::lacking_of(full)).await?;
-        recorded.extend(self.index(&layout::index_of(full)).await?);
-        Ok(recorded)
+        let roots = [layout::lacking_of(full), layout::index_of(full)];
+        let all = try_join_all(roots.iter().map(|root| self.index(root))).await?;
+        Ok(all.into_iter().flatten().collect())
     }
 
     /// Returns the layers that a chain has, and those that it has lost. It needs no key.
@@ -150,7 +152,10 @@ impl CollectionStore {
             return Ok(Vec::new());
         };
         let full = &newest.manifest.path.full;
-        let mut indexed = self.list_recorded_layers(full).await?;
+        let (mut indexed, lacking_segment) = try_join!(
+            Box::pin(self.list_recorded_layers(full)),
+            Box::pin(self.find_lacking_segment(full))
+        )?;
         for layer in chain.all_layers() {
             indexed.remove(&layer.manifest.path);
         }
@@ -171,7 +176,7 @@ impl CollectionStore {
                 lost.push(LostLayer::missing(&path, line.end));
             }
         }
-        lost.extend(self.find_lacking_segment(full).await?);
+        lost.extend(lacking_segment);
         Ok(lost)
     }
 
@@ -181,20 +186,22 @@ impl CollectionStore {
     /// The store's error.
     pub async fn lost_chains_after(&self, full: &str) -> Result<Vec<LostLayer>, Fault> {
         let mut ends: BTreeMap<String, Hlc> = BTreeMap::new();
-        for root in [layout::INCREMENTALS, log::LOG] {
-            for directory in self.list_fulls_below(Path::from(root)).await? {
-                let below = directory.as_ref().split_once('/').unwrap_or_default().1;
-                ends.insert(
-                    below.to_owned(),
-                    Hlc::at(named_end(&LayerPath::full(below))),
-                );
-            }
+        let of_chains = [layout::INCREMENTALS, log::LOG].map(Path::from);
+        let of_layers = [layout::INDEX, layout::LACKING].map(Path::from);
+        let (directories, indexes) = try_join!(
+            try_join_all(of_chains.map(|root| self.list_fulls_below(root))),
+            try_join_all(of_layers.iter().map(|root| self.index(root)))
+        )?;
+        for directory in directories.iter().flatten() {
+            let below = directory.as_ref().split_once('/').unwrap_or_default().1;
+            ends.insert(
+                below.to_owned(),
+                Hlc::at(named_end(&LayerPath::full(below))),
+            );
         }
-        for root in [layout::INDEX, layout::LACKING] {
-            for (path, line) in self.index(&Path::from(root)).await? {
-                let end = ends.entry(path.full).or_insert(line.end);
-                *end = line.end.max(*end);
-            }
+        for (path, line) in indexes.into_iter().flatten() {
+            let end = ends.entry(path.full).or_insert(line.end);
+            *end = line.end.max(*end);
         }
         ends.retain(|other, _| other.as_str() > full);
         let checks = ends.into_iter().map(|(other, end)| async move {

@@ -9,8 +9,9 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use crate::cache::ObjectCache;
 use crate::cloud;
 use crate::confined_store::ConfinedStore;
 use crate::directory_access::create_directory;
@@ -38,6 +39,11 @@ pub trait StoreProvider: Debug + Send + Sync {
     fn exists(&self, uri: &CollectionUri) -> Result<bool, Fault> {
         let _ = uri;
         Ok(true)
+    }
+
+    /// Returns the cache that the process's handles share, if it has one.
+    fn cache(&self) -> Option<ObjectCache> {
+        None
     }
 
     /// Makes an object durable that a writer may have published just before it died. Does nothing
@@ -187,6 +193,13 @@ impl StoreProvider for SystemStores {
             None => store,
             Some(limit) => Arc::new(LimitedStore::new(store, limit)),
         })
+    }
+
+    fn cache(&self) -> Option<ObjectCache> {
+        // A coordinator and a worker in one process have a provider each.
+        static CACHE: OnceLock<ObjectCache> = OnceLock::new();
+        let cache = CACHE.get_or_init(|| ObjectCache::new(Arc::clone(&self.env.clock)));
+        Some(cache.clone())
     }
 
     fn exists(&self, uri: &CollectionUri) -> Result<bool, Fault> {

@@ -19,6 +19,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::cache::{CacheView, Freshness, MAX_WHOLE};
 use crate::cloud::advise_on_fixed_token;
 use crate::deadline::{CALL_DEADLINE, within};
 use crate::error::{REMOVING, as_damage, is_transient_store_error, of_store};
@@ -37,6 +38,8 @@ pub(crate) const READS: u32 = 3;
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 /// How many small operations run at once.
 pub(crate) const CONCURRENCY: usize = 8;
+/// How many layers' metadata is read at once. That takes hardly more than one round trip.
+pub const LAYERS_AT_ONCE: usize = 32;
 
 /// A handle to a collection. Cheap to clone, and all clones refer to the same collection.
 ///
@@ -60,6 +63,7 @@ pub struct CollectionStore {
     needs_conditions: bool,
     /// Whether a running job may get new secrets for its URIs.
     can_uris_change: bool,
+    cache: Option<CacheView>,
 }
 
 impl fmt::Debug for CollectionStore {
@@ -152,6 +156,7 @@ impl CollectionStore {
             calls: OpenCalls::new(Arc::clone(&env.clock)),
             needs_conditions: false,
             can_uris_change: true,
+            cache: None,
         })
     }
 
@@ -204,6 +209,20 @@ impl CollectionStore {
             can_uris_change: !connections.is_empty(),
             ..self
         }
+    }
+
+    /// Returns a handle that reads a bucket's small objects only once.
+    #[must_use]
+    pub fn with_cache(self, freshness: Freshness) -> Self {
+        let cache = self.inner.provider.cache();
+        Self {
+            cache: cache.map(|cache| cache.view(freshness)),
+            ..self
+        }
+    }
+
+    pub(crate) fn cache(&self) -> Option<&CacheView> {
+        self.cache.as_ref()
     }
 
     /// Records a call to this handle's store, until the result is dropped.
@@ -350,6 +369,13 @@ impl CollectionStore {
     }
 
     pub(crate) async fn get_once(&self, at: &Path, length: Option<u64>) -> Result<Bytes, Fault> {
+        let fetch = Box::pin(self.fetch_whole(at, length));
+        let bytes = self.kept_or(at, None, fetch).await?;
+        let size = bytes.len() as u64;
+        check_length(at, size, length.unwrap_or(size)).map(|()| bytes)
+    }
+
+    async fn fetch_whole(&self, at: &Path, length: Option<u64>) -> Result<Bytes, Fault> {
         let get = self.objects().get_opts(at, GetOptions::default());
         let result = within(CALL_DEADLINE, "reading", at, get).await?;
         let size = result.meta.size;
@@ -408,7 +434,20 @@ impl CollectionStore {
         stored: Option<u64>,
         range: Range<u64>,
     ) -> Result<Bytes, Fault> {
-        let read = self.get_range_as_asked(at, stored, range.clone()).await;
+        if let Some(length @ ..=MAX_WHOLE) = stored
+            && range.end <= length
+            && self.is_cached()
+        {
+            let whole = Box::pin(self.get_whole(at, length)).await?;
+            return Ok(whole.slice(range.start as usize..range.end as usize));
+        }
+        let fetch = Box::pin(self.get_range_as_asked(at, stored, range.clone()));
+        // The runs of a large object's rows are read once, and would only displace its index.
+        let read = if range.end.saturating_sub(range.start) <= MAX_WHOLE {
+            self.kept_or(at, Some(&range), fetch).await
+        } else {
+            fetch.await
+        };
         // Stores do not agree on the error for a range beyond the object's end.
         if read
             .as_ref()
@@ -509,6 +548,11 @@ impl CollectionStore {
         let call = self.begin_call();
         loop {
             let outcome = call.attempt(Box::pin(operation())).await;
+            if let Err(fault) = &outcome
+                && matches!(fault.code, ErrorCode::Corrupted | ErrorCode::Unsupported)
+            {
+                self.distrust_cache();
+            }
             let fault = match outcome.map_err(|fault| self.judge_expiry(fault)) {
                 Err(fault) if is_transient_store_error(&fault) => self.attribute_error(fault),
                 other => return other.map_err(|fault| self.attribute_error(fault)),

@@ -5,10 +5,15 @@
 //! the layers in order, and reports each chain that it cannot complete.
 
 use bytes::Bytes;
-use holdfast_collection::{ChainCopier, CollectionStore, LogScan, is_damage};
+use futures::future::try_join_all;
+use holdfast_collection::{
+    ChainCopier, CollectionStore, LAYERS_AT_ONCE, LogScan, ObjectToCopy, is_damage,
+};
 use holdfast_proto::{SpanWork, Work};
 use holdfast_source::Notes;
-use holdfast_types::{ByteCount, CopySpec, ErrorCode, Fault, JobSpec, KeyRange, Party, RelationId};
+use holdfast_types::{
+    ByteCount, CopySpec, ErrorCode, Fault, JobSpec, KeyRange, LayerPath, Party, RelationId,
+};
 use parking_lot::Mutex;
 
 use super::backup::span::note;
@@ -133,6 +138,12 @@ fn cut<'a>(
     spans
 }
 
+fn cut_objects(objects: &[ObjectToCopy], span_size: ByteCount) -> Vec<(KeyRange, ByteCount)> {
+    let total: u64 = objects.iter().map(|object| object.length().0).sum();
+    let keys = objects.iter().map(|object| (object.key(), object.length()));
+    cut(keys, span_size.0.max(total / MAX_SPANS))
+}
+
 async fn plan(
     context: &TaskContext,
     both: &Collections<'_>,
@@ -141,20 +152,24 @@ async fn plan(
     let spec = both.spec;
     let mut batches = PlanBatches::new(context);
     let mut relations = (0..).map(RelationId);
-    for (path, relation) in spec.layers.iter().zip(&mut relations) {
-        let listing = Box::pin(skip_damage(async {
-            both.copier(&path.full).await?.missing_objects(path).await
-        }));
-        let objects = context
-            .read(&format!("listing layer {path}"), MANIFEST_DEADLINE, listing)
-            .await?;
-        let size = span_size
-            .0
-            .max(objects.iter().map(|object| object.length().0).sum::<u64>() / MAX_SPANS);
-        for (range, weight) in cut(
-            objects.iter().map(|object| (object.key(), object.length())),
-            size,
-        ) {
+    let list = |path: &'_ LayerPath| {
+        let path = path.clone();
+        Box::pin(async move {
+            let listing =
+                skip_damage(async { both.copier(&path.full).await?.missing_objects(&path).await });
+            let doing = format!("listing layer {path}");
+            context
+                .read(&doing, MANIFEST_DEADLINE, Box::pin(listing))
+                .await
+        })
+    };
+    let mut listed = Vec::new();
+    for group in spec.layers.chunks(LAYERS_AT_ONCE) {
+        let all = try_join_all(group.iter().map(list)).await?;
+        listed.extend(all.iter().map(|objects| cut_objects(objects, span_size)));
+    }
+    for (spans, relation) in listed.into_iter().zip(&mut relations) {
+        for (range, weight) in spans {
             batches.span(relation, &range, weight).await?;
         }
     }

@@ -4,12 +4,12 @@
 //! file list entries. Anything that does not fit is reread on demand, keeping only the part that a
 //! span needs.
 
-use futures::StreamExt;
-use holdfast_collection::CollectionStore;
+use futures::{StreamExt, TryStreamExt, stream};
+use holdfast_collection::{CollectionStore, Freshness, LAYERS_AT_ONCE};
 use holdfast_format::{Chain, Layer, ManifestEntry, MemberPlan, RestorePlan, RestoreRelation};
 use holdfast_types::{
     Digest, Fallback, Fault, JobId, JobSpec, KeyRange, LayerPath, LogPoint, MemberName, Position,
-    RelationId,
+    RelationId, RestoreJob,
 };
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use tokio::sync::{Mutex, OnceCell};
 
 use super::context::TaskContext;
 use super::halt::Halt;
-use super::logged::{ChangedRowCache, Listings};
+use super::logged::{ChangedRowCache, Listings, ReadAhead};
 use crate::bounds::{CACHED_ENTRIES, CACHED_JOBS, MANIFEST_DEADLINE};
 
 /// The layers of one job.
@@ -30,6 +30,7 @@ pub(crate) struct JobLayers {
     plan: Option<RestorePlan>,
     /// For a log-based source, the data already read from the layers.
     pub(super) listings: Listings,
+    pub(super) read_ahead: ReadAhead,
     /// The collected log that a restore applies after the newest layer.
     pub(super) log_point: Option<LogPoint>,
     pub(super) fallback: Option<Fallback>,
@@ -170,10 +171,18 @@ impl JobLayers {
                 (&parent, None)
             }
         };
-        let mut layers = Vec::with_capacity(expected_layers.len());
-        for (path, digest) in expected_layers {
-            layers.push(load_layer(&store, path, *digest).await?);
-        }
+        let store = match choose_freshness(spec) {
+            Some(freshness) => store.with_cache(freshness),
+            None => store,
+        };
+        let loads = expected_layers.iter();
+        let loads: Vec<_> = loads
+            .map(|(path, digest)| load_layer(&store, path, *digest))
+            .collect();
+        let layers: Vec<Layer> = stream::iter(loads)
+            .buffered(LAYERS_AT_ONCE)
+            .try_collect()
+            .await?;
         let is_compaction = matches!(spec, JobSpec::Backup(spec) if spec.is_compaction());
         let plan = match restore {
             None if is_compaction => Some(RestorePlan::of_merged(&layers)?),
@@ -211,6 +220,7 @@ impl JobLayers {
             layers,
             plan,
             listings: Listings::default(),
+            read_ahead: ReadAhead::default(),
             changed_rows: ChangedRowCache::default(),
             chain: OnceCell::new(),
             log_point: restore.and_then(|spec| spec.resolved.log_point.clone()),
@@ -233,6 +243,7 @@ impl JobLayers {
             layers,
             plan: None,
             listings: Listings::default(),
+            read_ahead: ReadAhead::default(),
             changed_rows: ChangedRowCache::default(),
             chain: OnceCell::new(),
             log_point: None,
@@ -299,6 +310,20 @@ impl JobLayers {
             all.push((layer.manifest.path.clone(), found));
         }
         Ok(Some(all))
+    }
+}
+
+/// Returns how old the objects may be that a job takes from the cache. A verification takes none.
+fn choose_freshness(spec: &JobSpec) -> Option<Freshness> {
+    match spec {
+        JobSpec::Restore(spec) => Some(match &spec.job {
+            RestoreJob::Test { .. } | RestoreJob::Refresh { .. } => Freshness::FromNow,
+            RestoreJob::Restore(options) if options.verify_data => Freshness::FromNow,
+            _ => Freshness::Recent,
+        }),
+        // Its layer must not rest on a lost one.
+        JobSpec::Backup(_) => Some(Freshness::FromNow),
+        _ => None,
     }
 }
 

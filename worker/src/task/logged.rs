@@ -27,6 +27,7 @@ mod object_writer;
 mod pending_indexes;
 pub(super) mod point_objects;
 pub(super) mod progress;
+mod read_ahead;
 pub(super) mod span_writer;
 mod work_files;
 
@@ -34,6 +35,7 @@ pub(super) use collected_rows::{ChangedRowCache, CollectedRows};
 pub(crate) use definitions::definitions;
 pub(super) use listing::Listings;
 pub(super) use notes::noting;
+pub(super) use read_ahead::ReadAhead;
 
 use holdfast_types::Fault;
 

@@ -8,8 +8,9 @@
 mod log;
 
 use bytes::Bytes;
+use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt};
-use holdfast_collection::{CollectionStore, Depth, Presence, VerifyReport};
+use holdfast_collection::{CollectionStore, Depth, LAYERS_AT_ONCE, Presence, VerifyReport};
 use holdfast_format::{Layer, ManifestEntry};
 use holdfast_proto::{SpanWork, Work};
 use holdfast_types::{
@@ -51,14 +52,20 @@ pub(super) async fn run(
 async fn plan(context: &TaskContext, spec: &VerifySpec, spans: Spans) -> Result<(), Halt> {
     let layers = job_layers(context).await?;
     let mut batches = PlanBatches::new(context);
-    for (index, layer) in layers.layers.iter().enumerate() {
-        let doing = format!("reading the file list of layer {}", layer.manifest.path);
-        let cutting = cut(&layers.store, layer, spans.clone());
-        let spans = context.read(&doing, MANIFEST_DEADLINE, cutting).await?;
-        for (range, weight) in &spans {
-            batches
-                .span(RelationId(index as u64), range, *weight)
-                .await?;
+    let read_spans = |layer| {
+        let cutting = Box::pin(cut(&layers.store, layer, spans.clone()));
+        Box::pin(async move {
+            let doing = format!("reading the file list of layer {}", layer.manifest.path);
+            context.read(&doing, MANIFEST_DEADLINE, cutting).await
+        })
+    };
+    let mut relations = (0..).map(RelationId);
+    for group in layers.layers.chunks(LAYERS_AT_ONCE) {
+        let all = try_join_all(group.iter().map(read_spans)).await?;
+        for (spans, relation) in all.iter().zip(&mut relations) {
+            for (range, weight) in spans {
+                batches.span(relation, range, *weight).await?;
+            }
         }
     }
     Box::pin(log::plan(context, &layers, &mut batches)).await?;

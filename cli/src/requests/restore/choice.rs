@@ -454,6 +454,7 @@ mod tests {
             other => panic!("{other:?}"),
         };
         RestoreInvocation {
+            shown: Default::default(),
             arguments,
             encryption: None,
             utc_offset: 0,

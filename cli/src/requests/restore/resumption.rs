@@ -1,6 +1,6 @@
 //! Describes a restore command, so that an unfinished job is resumed only for the same request.
 
-use holdfast_client::{ControlApi, v1};
+use holdfast_client::ControlApi;
 use holdfast_types::{AsOf, Options, Timestamp};
 use std::mem::take;
 
@@ -56,11 +56,8 @@ impl RestoreInvocation {
         );
         let request = TypedRequest::of(&options);
         match &arguments.as_of {
-            None if arguments.subdir != LATEST => {
-                request.as_of(&self.find_newest(api, false).await, None)
-            }
             None | Some(RestoreTime::At(AsOf::Latest)) => {
-                request.as_of(&self.find_newest(api, true).await, None)
+                request.as_of(&self.find_newest(api).await, None)
             }
             // A relative time means a different instant in each run, so it never matches an earlier
             // job.
@@ -70,15 +67,20 @@ impl RestoreInvocation {
         }
     }
 
+    /// Whether the command is one without a cluster that means the end of the log.
+    pub(super) fn needs_log_end(&self) -> bool {
+        let arguments = &self.arguments;
+        let is_latest = match &arguments.as_of {
+            None => arguments.subdir == LATEST,
+            Some(time) => matches!(time, RestoreTime::At(AsOf::Latest)),
+        };
+        is_latest && (arguments.to.is_some() || arguments.local)
+    }
+
     /// Returns the ends of the newest backup, and perhaps of the log after it. The restore itself reports
     /// a chain that cannot be read.
-    async fn find_newest(&self, api: &dyn ControlApi, with_log: bool) -> Vec<String> {
-        let request = v1::ShowBackupRequest {
-            log_windows: with_log,
-            as_of: String::new(),
-            ..self.chain(&self.arguments.subdir)
-        };
-        let shown = api.show_backup(request).await.unwrap_or_default();
+    async fn find_newest(&self, api: &dyn ControlApi) -> Vec<String> {
+        let shown = self.show_chain(api).await.unwrap_or_default();
         let of_backup = shown.layers.into_iter().map(|layer| layer.end).max();
         let of_log = shown.log_windows.into_iter().map(|window| window.end).max();
         of_backup.into_iter().chain(of_log).collect()

@@ -7,7 +7,8 @@
 
 mod newest_backup;
 
-use holdfast_collection::{ChainSelection, ChainSummary, CollectionStore};
+use futures::future::try_join;
+use holdfast_collection::{ChainSelection, ChainSummary, CollectionStore, Freshness};
 use holdfast_format::{
     Chain, ChosenPoint, DatabaseRun, PointRequest, RestorePlan, describe_log_end,
 };
@@ -55,6 +56,8 @@ struct ChainFinder<'a> {
     store: CollectionStore,
     /// The chain that the user named, or else the newest one.
     chosen: ChainSelection,
+    /// All chains, unless the user has named one.
+    summaries: Vec<ChainSummary>,
 }
 
 /// Finds and opens the chain.
@@ -93,13 +96,22 @@ pub(super) async fn find_last_backup(
 impl<'a> ChainFinder<'a> {
     async fn new(core: &'a Core, parsed: &'a RestoreRequest) -> Result<Self, Fault> {
         let store = core.open_existing(&parsed.collection).await?;
+        let store = store.with_cache(Freshness::Recent);
         let what = format!("reading the chain in {}", parsed.collection);
-        let chosen = core.bounded(what, store.choose(&parsed.subdir)).await?;
+        let summaries = async {
+            if parsed.names_chain() {
+                return Ok(Vec::new());
+            }
+            store.summaries().await
+        };
+        let listing = try_join(store.choose(&parsed.subdir), summaries);
+        let (chosen, summaries) = core.bounded(what, Box::pin(listing)).await?;
         Ok(Self {
             core,
             parsed,
             store,
             chosen,
+            summaries,
         })
     }
 
@@ -139,13 +151,12 @@ impl<'a> ChainFinder<'a> {
     }
 
     /// Lists the chains before the chosen one, newest first.
-    async fn list_older(&self) -> Result<Vec<ChainSummary>, Fault> {
-        let what = format!("reading the chains in {}", self.parsed.collection);
-        let summaries = self.core.bounded(what, self.store.summaries()).await?;
-        let older = summaries.into_iter().rev();
-        Ok(older
+    fn list_older(&self) -> Vec<ChainSummary> {
+        let older = self.summaries.iter().rev();
+        older
             .filter(|summary| summary.full < self.chosen.full)
-            .collect())
+            .cloned()
+            .collect()
     }
 
     /// Returns the time until which a chain has a collected log, if it has one.
@@ -159,7 +170,7 @@ impl<'a> ChainFinder<'a> {
         let parsed = self.parsed;
         let mut chains = vec![self.chosen.clone()];
         if !parsed.names_chain() {
-            let older = self.list_older().await?.into_iter();
+            let older = self.list_older().into_iter();
             chains.extend(older.map(|summary| ChainSelection {
                 full: summary.full,
                 last: None,
@@ -210,7 +221,7 @@ impl<'a> ChainFinder<'a> {
             }
             Err(fault) => closed = Some(fault),
         }
-        let older = self.list_older().await?;
+        let older = self.list_older();
         // A chain's name may come from a clock that is ahead, so try one that seems to start later.
         let later = older
             .iter()
@@ -302,7 +313,7 @@ impl<'a> ChainFinder<'a> {
         &self,
         newest: Option<&RestoreChain>,
     ) -> Result<Option<RestoreChain>, Fault> {
-        for summary in self.list_older().await?.iter().take(MOST_CHAINS) {
+        for summary in self.list_older().iter().take(MOST_CHAINS) {
             if self.find_log_end(&summary.full).await?.is_some()
                 && let Ok(found) = self.try_open(&summary.full).await?
                 && newest.is_none_or(|newest| found.is_of_same_source(newest))

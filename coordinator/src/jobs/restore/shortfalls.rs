@@ -1,6 +1,7 @@
 //! Finds the parts of a collection that are newer than a restore of its newest state, and that the
 //! restore cannot reach. Such a restore must not pass for complete.
 
+use futures::future::try_join;
 use holdfast_format::describe_unreachable_log;
 use holdfast_types::{Fault, LossAlarm, Position, Shortfall, TimeRequest};
 
@@ -26,16 +27,19 @@ pub(super) async fn find_shortfalls(
     let Some(layer) = newest.chain.last() else {
         return Ok(Vec::new());
     };
-    let listing = async {
-        let mut lost = newest.store.lost_layers(&newest.chain).await?;
-        if !parsed.names_chain() {
-            let full = &layer.manifest.path.full;
-            lost.extend(newest.store.lost_chains_after(full).await?);
+    let later = async {
+        if parsed.names_chain() {
+            return Ok(Vec::new());
         }
-        Ok(lost)
+        newest
+            .store
+            .lost_chains_after(&layer.manifest.path.full)
+            .await
     };
+    let listing = try_join(newest.store.lost_layers(&newest.chain), later);
     let what = format!("reading the index of {}", parsed.collection);
-    let mut lost = core.bounded(what, Box::pin(listing)).await?;
+    let (mut lost, later) = core.bounded(what, Box::pin(listing)).await?;
+    lost.extend(later);
     lost.retain(|layer| layer.end > reached);
     let mut reasons: Vec<String> = lost.into_iter().map(|layer| layer.fault.message).collect();
     let is_end = reached == layer.manifest.end;

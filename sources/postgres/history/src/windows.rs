@@ -1,6 +1,7 @@
 //! Splits a database's history into *windows*, one after each layer. The changes of a window are in the
 //! collected log, or in the history of the next layer.
 
+use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_layer::course::Courses;
 use holdfast_postgres_layer::description::Description;
@@ -9,6 +10,7 @@ use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres_state::moment::ChainReader;
 use holdfast_types::changes::ChangeScope;
 use holdfast_types::{Fault, Millis, RelationId, SegmentId, Timestamp};
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -20,6 +22,9 @@ const MAX_LAG: Millis = Millis(60_000);
 
 /// How much the time of a commit may differ from that of its segment or layer.
 pub const CLOCK_SLACK: Millis = Millis(1000);
+
+/// The number of windows whose descriptions are read at once.
+const WINDOWS_AT_ONCE: usize = 16;
 
 /// The layers of one database, and the changes between them.
 pub struct DatabaseHistory<'a> {
@@ -143,33 +148,57 @@ impl<'a> DatabaseHistory<'a> {
             .iter()
             .rposition(|layer| layer.catalog.ended_at <= since);
         let mut run: Vec<SegmentId> = Vec::new();
+        let mut listed: BTreeMap<u32, Vec<SegmentId>> = BTreeMap::new();
         for place in first.unwrap_or_default()..self.layers.len() {
             let layer = self.catalog(place);
             let next = self.layers.get(place + 1).map(|next| &next.catalog);
             let has_end =
                 |last: &SegmentId| last.timeline == layer.timeline && last.end >= layer.end.0;
             if !run.last().is_some_and(has_end) {
-                run = self
-                    .chain
-                    .log
-                    .segments(self.id, layer.timeline, layer.end.0)
-                    .await?;
+                let log = self.chain.log;
+                let start = layer.end.0;
+                run = match listed.entry(layer.timeline) {
+                    _ if log.last_segment(self.id).is_some() => {
+                        log.segments(self.id, layer.timeline, start).await?
+                    }
+                    // One listing serves all later layers, also if the log has gaps.
+                    Entry::Occupied(all) => SegmentId::run_from(start, all.get().clone()),
+                    Entry::Vacant(place) => {
+                        let all = log.list_from(self.id, layer.timeline, start).await?;
+                        SegmentId::run_from(start, place.insert(all).clone())
+                    }
+                };
             }
-            let mut window = choose_window(place, layer, next, &run);
-            if let Some(last) = window.segments.iter().flatten().last()
-                && layer.plugin().prints_text()
-            {
-                let (description, _) = self.chain.log.description(self.id, *last).await?;
-                let description = Description::decode(&description)?;
-                window.courses = Courses::of(layer, description).map(Arc::new);
-            }
+            let window = choose_window(place, layer, next, &run);
             if next.is_some_and(|next| next.timeline != layer.timeline) {
                 let former = choose_window(place, layer, None, &run);
                 self.former_logs.push(former);
             }
             self.windows.push(window);
         }
+        let reads: Vec<_> = self
+            .windows
+            .iter()
+            .map(|window| self.read_courses(window))
+            .collect();
+        let all: Vec<_> = stream::iter(reads)
+            .buffered(WINDOWS_AT_ONCE)
+            .try_collect()
+            .await?;
+        for (window, courses) in self.windows.iter_mut().zip(all) {
+            window.courses = courses.map(Arc::new);
+        }
         Ok(())
+    }
+
+    async fn read_courses(&self, window: &HistoryWindow) -> Result<Option<Courses>, Fault> {
+        let layer = self.catalog(window.place);
+        let last = window.segments.iter().flatten().last();
+        let Some(last) = last.filter(|_| layer.plugin().prints_text()) else {
+            return Ok(None);
+        };
+        let (description, _) = self.chain.log.description(self.id, *last).await?;
+        Ok(Courses::of(layer, Description::decode(&description)?))
     }
 
     /// Describes the parts of a period between the layers whose changes were not kept.

@@ -1,5 +1,8 @@
 //! Copies a chain's layers.
 
+use bytes::Bytes;
+use futures::future::{join_all, try_join_all};
+use futures::try_join;
 use holdfast_format::KeyInfoName;
 use holdfast_types::{ErrorCode, Fault, LayerPath};
 use object_store::path::Path;
@@ -13,6 +16,9 @@ use crate::inventory::Inventory;
 use crate::layout;
 use crate::names::DataName;
 use crate::store::{CollectionStore, LIST_DEADLINE};
+
+/// The number of layers that are prepared side by side for their commits.
+const LAYERS_IN_GROUP: usize = 16;
 
 impl ChainCopier {
     /// Returns the layers that the target should have, in the order in which to commit them. That
@@ -114,16 +120,20 @@ impl ChainCopier {
         let mut present = Vec::new();
         for number in 0..self.places.len() {
             let (from, to) = self.stores(number)?;
-            let mut there = to.list_content(path).await?;
-            there.extend(to.list_descriptors(path).await?);
+            let (mut there, their_descriptors, mut listed, descriptors) = try_join!(
+                Box::pin(to.list_content(path)),
+                Box::pin(to.list_descriptors(path)),
+                Box::pin(from.list_content(path)),
+                Box::pin(from.list_descriptors(path))
+            )?;
+            there.extend(their_descriptors);
             present.push(there);
-            let mut listed = from.list_content(path).await?;
             if let Some(inventory) = &inventory {
                 listed.retain(|at, _| {
                     inventory.objects.contains_key(at) || is_key_index(path, at, inventory)
                 });
             }
-            listed.extend(from.list_descriptors(path).await?);
+            listed.extend(descriptors);
             for (at, length) in listed {
                 objects.insert(at.clone(), ObjectToCopy::listed(number, at, length));
             }
@@ -178,15 +188,28 @@ impl ChainCopier {
         }
         let entries = self.from.list_index_entries(&self.full).await?;
         let mut damage = FirstDamage::default();
-        for path in layers {
-            let entry = entries.get(path);
-            if damage.is_clear() || self.to.has_manifest(path).await? {
-                let committed = Box::pin(self.commit_layer(path, entry)).await;
-                damage
-                    .note(committed.map_err(|fault| fault.context(format_args!("layer {path}"))))?;
+        for group in layers.chunks(LAYERS_IN_GROUP) {
+            let is_clear = damage.is_clear();
+            let prepare = |path| self.prepare_if(is_clear, path, entries.get(path));
+            let prepared = join_all(group.iter().map(prepare)).await;
+            let mut committed = Vec::new();
+            // Only the manifests are written one after the other.
+            for (path, prepared) in group.iter().zip(prepared) {
+                if damage.is_clear() || self.to.has_manifest(path).await? {
+                    let outcome = Box::pin(self.put_manifest(path, prepared)).await;
+                    let outcome =
+                        outcome.map_err(|fault| fault.context(format_args!("layer {path}")));
+                    committed.extend(damage.note(outcome)?.map(|()| path));
+                }
+                if !damage.is_clear() && !self.to.has_manifest(path).await? {
+                    self.to
+                        .record_lacking_layer(path, entries.get(path))
+                        .await?;
+                }
             }
-            if !damage.is_clear() && !self.to.has_manifest(path).await? {
-                self.to.record_lacking_layer(path, entry).await?;
+            let announce = |path| Box::pin(self.copy_pointers(path, entries.get(path)));
+            for outcome in join_all(committed.into_iter().map(announce)).await {
+                damage.note(outcome)?;
             }
         }
         damage.into_result()
@@ -200,24 +223,77 @@ impl ChainCopier {
         self.to.check_links(&self.full).await
     }
 
-    /// Copies what a layer still lacks, and then its manifest. `entry` is its key in the index.
-    async fn commit_layer(&self, path: &LayerPath, entry: Option<&Path>) -> Result<(), Fault> {
-        self.copy_objects(&self.missing_objects(path).await?)
-            .await?;
+    /// Copies all that a layer's manifest needs, unless the layer follows damage and the target lacks it. Returns the
+    /// manifest, if that is still to be written. `entry` is the layer's key in the index.
+    async fn prepare_if(
+        &self,
+        is_clear: bool,
+        path: &LayerPath,
+        entry: Option<&Path>,
+    ) -> Result<Option<Bytes>, Fault> {
+        if !is_clear && !self.to.has_manifest(path).await? {
+            return Ok(None);
+        }
+        let missing = Box::pin(self.missing_objects(path)).await?;
+        Box::pin(self.copy_objects(&missing)).await?;
         self.to.check_not_expired(&self.full).await?;
-        for at in [
+        let records = [
             layout::scope(path),
             layout::census(path),
             layout::inventory(path),
-        ] {
-            if self.to.read_signed(&at).await?.is_none()
-                && let Some(text) = self.from.read_signed(&at).await?
-            {
-                self.to.make_way(&at).await?;
-                self.to.put_signed(&at, &text).await?;
-            }
+        ];
+        try_join_all(records.iter().map(|at| self.copy_signed(at))).await?;
+        Box::pin(self.fetch_manifest(path, entry)).await
+    }
+
+    async fn copy_signed(&self, at: &Path) -> Result<(), Fault> {
+        if self.to.read_signed(at).await?.is_none()
+            && let Some(text) = self.from.read_signed(at).await?
+        {
+            self.to.make_way(at).await?;
+            self.to.put_signed(at, &text).await?;
         }
-        self.copy_manifest(path, entry).await?;
+        Ok(())
+    }
+
+    async fn fetch_manifest(
+        &self,
+        path: &LayerPath,
+        entry: Option<&Path>,
+    ) -> Result<Option<Bytes>, Fault> {
+        let is_damaged = match self.to.read_stored_manifest(path, entry).await {
+            Ok(_) => return Ok(None),
+            Err(fault) if fault.code == ErrorCode::NotFound => false,
+            Err(fault) if is_damage(&fault) => true,
+            Err(fault) => return Err(fault),
+        };
+        // An expiry removes the manifest first. While it is there, the listings have missed nothing.
+        let manifest = self.from.read_stored_manifest(path, entry).await?;
+        self.copy_record(&layout::claim(path)).await?;
+        // The damage may be in the entry, which is then copied again.
+        if let Some(entry) = entry.filter(|_| is_damaged) {
+            self.to.make_way(entry).await?;
+        }
+        Ok(Some(manifest))
+    }
+
+    async fn put_manifest(
+        &self,
+        path: &LayerPath,
+        prepared: Result<Option<Bytes>, Fault>,
+    ) -> Result<(), Fault> {
+        match prepared? {
+            Some(manifest) => {
+                self.to
+                    .put_or_replace(&layout::manifest(path), manifest)
+                    .await
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Copies what leads to a committed layer.
+    async fn copy_pointers(&self, path: &LayerPath, entry: Option<&Path>) -> Result<(), Fault> {
         if path.incremental.is_none() {
             let pointers = self.from.list_below(&Path::from(layout::LATEST)).await?;
             for at in pointers.keys() {
@@ -230,24 +306,6 @@ impl ChainCopier {
             Some(entry) => self.copy_record(entry).await,
             None => Ok(()),
         }
-    }
-
-    async fn copy_manifest(&self, path: &LayerPath, entry: Option<&Path>) -> Result<(), Fault> {
-        let is_damaged = match self.to.read_stored_manifest(path, entry).await {
-            Ok(_) => return Ok(()),
-            Err(fault) if fault.code == ErrorCode::NotFound => false,
-            Err(fault) if is_damage(&fault) => true,
-            Err(fault) => return Err(fault),
-        };
-        // An expiry removes the manifest first. While it is there, the listings have missed nothing.
-        let manifest = self.from.read_stored_manifest(path, entry).await?;
-        self.copy_record(&layout::claim(path)).await?;
-        // The damage may be in the entry, which is then copied again.
-        if let Some(entry) = entry.filter(|_| is_damaged) {
-            self.to.make_way(entry).await?;
-        }
-        let at = layout::manifest(path);
-        self.to.put_or_replace(&at, manifest).await
     }
 }
 

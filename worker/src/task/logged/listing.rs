@@ -1,14 +1,19 @@
 //! Lists the objects in a member's part of a layer.
 
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_types::{Fault, LayerPath, MemberName, ObjectKind, ObjectRef, RelationId};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tokio::sync::Mutex;
+use tokio::sync::OnceCell;
 
+use super::read_ahead::Series;
 use crate::bounds::CACHED_ENTRIES;
 use crate::task::layers::JobLayers;
+
+/// The number of catalogs of one layer that are read at once.
+const DATABASES_AT_ONCE: usize = 8;
 
 /// A member's objects in a layer, grouped by relation and sorted by range.
 #[derive(Debug, Default)]
@@ -28,7 +33,7 @@ enum Listing {
 /// The state behind [`Listings`].
 #[derive(Debug, Default)]
 struct CachedListings {
-    listings: BTreeMap<(usize, u16), Listing>,
+    listings: BTreeMap<(usize, u16), Arc<OnceCell<Listing>>>,
     catalogs: BTreeMap<(usize, u16), Vec<Bytes>>,
     /// The first and last keys of row-version objects, keyed by layer and name.
     keys: BTreeMap<(usize, String), Option<(Bytes, Bytes)>>,
@@ -118,15 +123,13 @@ impl JobLayers {
     }
 
     async fn listing(&self, layer_member: LayerMember) -> Result<Listing, Fault> {
-        let mut cached = self.listings.0.lock().await;
         let key = (layer_member.layer, layer_member.member);
-        if let Some(listing) = cached.listings.get(&key) {
-            return Ok(listing.clone());
-        }
-        let picked = self.pick(layer_member, |_, _| true, CACHED_ENTRIES).await?;
-        let listing = picked.map_or(Listing::Long, |all| Listing::Whole(Arc::new(all)));
-        cached.listings.insert(key, listing.clone());
-        Ok(listing)
+        let cell = Arc::clone(self.listings.0.lock().listings.entry(key).or_default());
+        let listing = cell.get_or_try_init(|| async {
+            let picked = self.pick(layer_member, |_, _| true, CACHED_ENTRIES).await?;
+            Ok(picked.map_or(Listing::Long, |all| Listing::Whole(Arc::new(all))))
+        });
+        listing.await.cloned()
     }
 
     /// Returns the objects that a relation's spans wrote.
@@ -161,7 +164,15 @@ impl JobLayers {
                 Arc::new(picked.unwrap_or_default())
             }
         };
-        names.iter().map(|name| all.find(name)).collect()
+        let objects: Vec<_> = names
+            .iter()
+            .map(|name| all.find(name))
+            .collect::<Result<_, _>>()?;
+        if let Some(first) = objects.first() {
+            let (relation, _) = all.by_name[&first.name];
+            Box::pin(self.read_ahead(layer_member, Series::Objects(relation, first.kind()))).await;
+        }
+        Ok(objects)
     }
 
     /// Returns the object with this name.
@@ -182,13 +193,13 @@ impl JobLayers {
         object: &ObjectRef,
     ) -> Result<Option<(Bytes, Bytes)>, Fault> {
         let key = (layer_member.layer, object.name.clone());
-        if let Some(known) = self.listings.0.lock().await.keys.get(&key) {
+        if let Some(known) = self.listings.0.lock().keys.get(&key) {
             return Ok(known.clone());
         }
         let store = self.store.of_member(path, layer_member.member).await?;
         let opened = store.open_span(path, object).await?;
         let keys = opened.index().keys().cloned();
-        let mut cached = self.listings.0.lock().await;
+        let mut cached = self.listings.0.lock();
         if cached.keys.len() < CACHED_ENTRIES {
             cached.keys.insert(key, keys.clone());
         }
@@ -198,8 +209,16 @@ impl JobLayers {
     /// Returns the catalogs of a member's databases. Each is the last object that the database's
     /// settling span wrote.
     pub(crate) async fn catalogs(&self, layer_member: LayerMember) -> Result<Vec<Bytes>, Fault> {
+        Box::pin(self.read_ahead(layer_member, Series::Catalogs)).await;
+        self.read_catalogs(layer_member).await
+    }
+
+    pub(super) async fn read_catalogs(
+        &self,
+        layer_member: LayerMember,
+    ) -> Result<Vec<Bytes>, Fault> {
         let key = (layer_member.layer, layer_member.member);
-        if let Some(found) = self.listings.0.lock().await.catalogs.get(&key) {
+        if let Some(found) = self.listings.0.lock().catalogs.get(&key) {
             return Ok(found.clone());
         }
         let Some(layer) = self.layers.get(layer_member.layer) else {
@@ -208,7 +227,7 @@ impl JobLayers {
         let member = layer.manifest.members.get(usize::from(layer_member.member));
         let relations = member.iter().flat_map(|member| &member.relations);
         let databases = relations.filter(|held| held.relation.name.is_database());
-        let mut catalogs = Vec::new();
+        let mut reads = Vec::new();
         // A database that is missing from the layer is recorded as dropped.
         for held in databases.filter(|held| held.relation.dropped_at.is_none()) {
             let name = &held.relation.name;
@@ -222,9 +241,14 @@ impl JobLayers {
             };
             let path = &layer.manifest.path;
             let store = self.store.of_member(path, layer_member.member).await?;
-            catalogs.push(store.read_catalog(path, object).await?);
+            let object = object.clone();
+            reads.push(async move { store.read_catalog(path, &object).await });
         }
-        let mut cached = self.listings.0.lock().await;
+        let catalogs: Vec<_> = stream::iter(reads)
+            .buffered(DATABASES_AT_ONCE)
+            .try_collect()
+            .await?;
+        let mut cached = self.listings.0.lock();
         cached.catalogs.insert(key, catalogs.clone());
         Ok(catalogs)
     }

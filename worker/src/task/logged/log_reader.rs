@@ -108,6 +108,16 @@ impl LogReader for MemberLog {
         log.run_from(start, None).await
     }
 
+    async fn list_from(
+        &self,
+        database: RelationId,
+        timeline: u32,
+        start: u64,
+    ) -> Result<Vec<SegmentId>, Fault> {
+        let log = self.open(database).await?.on_timeline(timeline);
+        log.list_from(start, None).await
+    }
+
     async fn segments_to(
         &self,
         database: RelationId,

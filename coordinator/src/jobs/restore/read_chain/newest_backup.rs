@@ -117,7 +117,7 @@ impl ChainFinder<'_> {
         };
         let mut best = find_end(newest);
         let mut older: Option<Box<RestoreChain>> = None;
-        let mut summaries = self.list_older().await?;
+        let mut summaries = self.list_older();
         summaries.sort_by_key(|summary| Reverse(summary.end));
         for summary in summaries.iter().take(MOST_CHAINS) {
             if Some(summary.end) <= best {
@@ -195,7 +195,7 @@ impl ChainFinder<'_> {
         {
             return Ok(None);
         }
-        let mut older = self.list_older().await?;
+        let mut older = self.list_older();
         older.retain(|summary| summary.full < now.path.full);
         let is_empty = now.totals.rows.0 == 0 && now.is_full();
         for summary in older.iter().take(if is_empty { MOST_CHAINS } else { 1 }) {
