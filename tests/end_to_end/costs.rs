@@ -240,7 +240,7 @@ async fn a_follower_repeats_no_work_and_leaves_quiet_databases_alone() {
         "0"
     );
     let rounds = log.matches("END AS description").count();
-    let digests = log.matches("FROM pg_catalog.pg_proc)").count();
+    let digests = log.matches("FROM pg_catalog.pg_proc WHERE true)").count();
     assert!(
         (1..=rounds).contains(&digests),
         "{digests} digests in {rounds} rounds"
