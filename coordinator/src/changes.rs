@@ -80,10 +80,16 @@ pub(crate) async fn list_changes(
                 connected.map_err(name_missing_server)?;
             }
         }
-        for (member, list) in search
-            .ask_all::<ChangeList>(members, &ChangeQuery::List(filter.clone()))
-            .await?
-        {
+        let query = ChangeQuery::List(filter.clone());
+        let lists = match search.ask_all::<ChangeList>(members, &query).await {
+            // A schedule has replaced the damaged chain, and the newer ones have answered.
+            Err(fault) if fault.code == ErrorCode::Corrupted && kept_until.is_some() => {
+                notes.push(format!("an older chain is not read: {}", fault.message));
+                continue;
+            }
+            lists => lists?,
+        };
+        for (member, list) in lists {
             for (sum, bucket) in buckets.iter_mut().zip(list.buckets) {
                 sum.rows.add(bucket.rows);
                 sum.schema_changes += bucket.schema_changes;

@@ -15,6 +15,7 @@ mod console;
 mod copies;
 mod costs;
 mod customers;
+mod damaged_chains;
 mod dry_run;
 mod emergency;
 mod encryption;

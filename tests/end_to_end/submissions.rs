@@ -270,4 +270,12 @@ fn an_option_without_effect_is_refused_and_sql_gets_its_hints_in_sql() {
     let restore = "holdfast sql \"RESTORE DATABASE shop FROM LATEST IN 'file://$PWD/once'\"";
     let refused = scene.types(restore);
     assert!(refused.stderr.contains("new_db_name"), "{refused:?}");
+    let nothing = "holdfast restore --from $PWD/once --database shop --exclude-database shop";
+    assert_ends(&scene.types(nothing), 2, "both named and excluded");
+    let apart = "holdfast restore --from external://shop --to $SERVER/other";
+    assert_ends(
+        &scene.types(apart),
+        4,
+        "only the cluster has the credentials",
+    );
 }

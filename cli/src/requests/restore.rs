@@ -119,6 +119,18 @@ pub(crate) async fn read_invocation(
                 .collect::<Result<_, _>>()?
         }
     };
+    if let Some(uri) = from
+        .iter()
+        .find(|uri| !is_cluster && uri.starts_with("external://"))
+    {
+        let message = format!(
+            "a restore to an address runs in this process, and only the cluster has the credentials of {uri}"
+        );
+        return Err(Fault::precondition(message).hint(
+            "register the server with `holdfast source add NAME ADDRESS`, and restore with --into-source NAME; \
+             or give the bucket's whole URI with --from, and its key with --passphrase-file",
+        ));
+    }
     print_resolved_time(context, "as of", arguments.time());
     let mut encryption =
         keys::read_given_keys(context, &arguments.keys, arguments.schedule_keys).await?;

@@ -2,7 +2,7 @@
 
 use holdfast_proto::ChangeQuery;
 use holdfast_types::changes::{ChangeList, ListedTransaction, TransactionId, TransactionSummary};
-use holdfast_types::{Fault, Timestamp};
+use holdfast_types::{ErrorCode, Fault, Timestamp};
 use std::collections::BTreeSet;
 
 use super::chains::{ChainMember, ChainSearch};
@@ -72,7 +72,11 @@ impl FoundTransactions {
         }
         while let Some(mut members) = search.next_chain().await? {
             members.retain(|member| member.precedes(oldest));
-            let lists = search.ask_all::<ChangeList>(members, query).await?;
+            let lists = match search.ask_all::<ChangeList>(members, query).await {
+                // Nothing could be undone from that chain, so the number means the present server's.
+                Err(fault) if fault.code == ErrorCode::Corrupted => continue,
+                lists => lists?,
+            };
             for former in lists.iter().flat_map(|(_, list)| &list.transactions) {
                 let mut listed = self.listed.iter().map(|own| &own.summary);
                 let former = &former.summary;

@@ -212,11 +212,7 @@ impl CollectionStore {
     pub(crate) async fn check_links(&self, full: &str) -> Result<(), Fault> {
         match self.load_chain_if_readable(full).await? {
             Some(chain) => chain.check_contiguous(),
-            None if self.key_info(full).await?.is_some() => Ok(()),
-            None => Err(Fault::not_found(format!(
-                "the chain is encrypted, and its key info in {} is missing",
-                layout::keys(full)
-            ))),
+            None => self.key_info(full).await.map(drop),
         }
     }
 

@@ -2,10 +2,11 @@
 //! current.
 
 use bytes::Bytes;
-use holdfast_format::{KeyInfo, KeyInfoName};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_format::{Envelope, KeyInfo, KeyInfoName};
+use holdfast_types::{ErrorCode, Fault, LayerPath};
 use object_store::path::Path;
 
+use crate::error::as_damage;
 use crate::layout;
 use crate::store::{CollectionStore, damaged};
 
@@ -17,9 +18,12 @@ impl CollectionStore {
     /// object does not lose the chain.
     ///
     /// # Errors
-    /// `Corrupted` if such objects exist but none is readable. Otherwise the store's error.
+    /// `Corrupted` if the chain is encrypted, but none is readable. Otherwise the store's error.
     pub async fn key_info(&self, full: &str) -> Result<Option<KeyInfo>, Fault> {
         let mut names = self.list_key_info(full).await?;
+        if names.is_empty() {
+            return Box::pin(self.check_not_sealed(full)).await.map(|()| None);
+        }
         names.sort_unstable();
         let mut damage = None;
         for name in names.into_iter().rev() {
@@ -47,6 +51,24 @@ impl CollectionStore {
             }
         }
         damage.map_or(Ok(None), Err)
+    }
+
+    /// Fails if a chain that has no key info is encrypted all the same.
+    async fn check_not_sealed(&self, full: &str) -> Result<(), Fault> {
+        let at = layout::manifest(&LayerPath::full(full));
+        // Whoever reads the manifest next reports its errors.
+        match self
+            .get_parsed(&at, |stored| Ok(Envelope::looks_sealed(&stored)))
+            .await
+        {
+            Ok(true) => {
+                let keys = layout::keys(full);
+                let message =
+                    format!("the chain is encrypted, and its key info in {keys} is missing");
+                Err(as_damage(Fault::corrupted(message)))
+            }
+            Ok(false) | Err(_) => Ok(()),
+        }
     }
 
     /// Writes an encoded key info object. It is durable when this returns.

@@ -97,13 +97,20 @@ pub(super) fn member_of_log<'a>(
 /// databases reports their missing tables instead, and one of a whole source its missing databases.
 ///
 /// # Errors
-/// `NotCovered`, with the reason.
+/// `NotCovered`, with the reason. `InvalidArgument` if the request excludes the only database that it names.
 pub(super) fn check_missing(
     newest: &Manifest,
     target: &Target,
     choices: &[MemberMapping],
     exclude: &ExclusionPatterns,
 ) -> Result<(), Fault> {
+    if let Target::Databases(names) = target
+        && let [only] = names.as_slice()
+        && exclude.has_database(only)
+    {
+        let message = format!("database {only} is both named and excluded");
+        return Err(Fault::invalid(message).hint("leave exclude_databases out"));
+    }
     let is_asked_for = |missing: &TableName| match target {
         Target::Source => false,
         Target::Databases(names) => missing.is_database() && names.contains(&missing.database),

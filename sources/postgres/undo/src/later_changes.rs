@@ -220,8 +220,10 @@ impl UndoComparison<'_> {
                 until: last.time,
             };
             let writes = self.list_later_writes(&filter).await?.into_iter();
-            let deployed =
-                writes.filter(|write| (first.commit..=last.commit).contains(&Some(write.commit)));
+            let deployed = writes.filter(|write| {
+                (first.commit..=last.commit).contains(&Some(write.commit))
+                    && (write.rows >= BULK_ROWS || timeline.may_have_made(write.commit))
+            });
             filled.push(FilledTable {
                 name: name.clone(),
                 touch,

@@ -116,6 +116,17 @@ impl<'a> Timeline<'a> {
         last.map(|(record, _)| *record)
     }
 
+    /// Whether a migration may have made a commit. One that has written rows beside its record ran in one transaction,
+    /// so what precedes that is the application's.
+    pub(crate) fn may_have_made(&self, commit: u64) -> bool {
+        let mut recorded = self.recorded.iter();
+        self.lasting.iter().any(|step| step.commit == Some(commit))
+            || recorded.any(|(record, kind)| {
+                let is_apart = *kind != MigrationKind::Schema && !describe_step(record).has_rows;
+                is_apart && Some(commit) < record.commit
+            })
+    }
+
     /// Whether a commit lies between a migration's DDL and its record, where its other statements are.
     pub(crate) fn is_within_migration(&self, commit: u64) -> bool {
         self.lasting.windows(2).any(|pair| {

@@ -194,3 +194,13 @@ fn a_rewrite_counts_unless_the_values_stayed_or_a_key_was_widened() {
     let changed = RewrittenValues::Changed(vec!["id".to_owned()]);
     assert_eq!(with(changed, true), [UNCONVERTED]);
 }
+
+#[test]
+fn a_write_between_two_whole_migrations_is_the_applications() {
+    for (steps, expected) in [("d+ du+", false), ("d+ +", true), ("d +", true)] {
+        let steps = parse_steps(steps);
+        let timeline = Timeline::new("public.orders".to_owned(), &steps);
+        assert_eq!(timeline.may_have_made(15), expected, "{steps:?}");
+        assert!(timeline.may_have_made(20) && !timeline.may_have_made(25));
+    }
+}
