@@ -104,16 +104,24 @@ pub(crate) fn decode_positional<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, 
 /// Decodes a tagged value that fills the bytes. An unknown field is an error: a coordinator that
 /// ignored it would reach another state than the others.
 fn decode_tagged<T: DeserializeOwned>(payload: &[u8]) -> Result<T, Fault> {
-    let mut rest = payload;
-    let mut deserializer = rmp_serde::Deserializer::new(&mut rest).with_human_readable();
-    deserializer.set_max_depth(MAX_DEPTH);
-    // The library's error may quote content, so it is not passed on.
+    let open = || {
+        let mut deserializer = rmp_serde::Deserializer::new(payload).with_human_readable();
+        deserializer.set_max_depth(MAX_DEPTH);
+        deserializer
+    };
     let mut has_unknown_field = false;
+    let mut deserializer = open();
     let value = serde_ignored::deserialize(&mut deserializer, |_| has_unknown_field = true)
+        // That stops at a map whose keys are tuples, as a running job has in a snapshot.
+        .or_else(|_| {
+            deserializer = open();
+            T::deserialize(&mut deserializer)
+        })
+        // The library's error may quote content, so it is not passed on.
         .map_err(|_| {
             corrupted("it is damaged, or a newer release wrote it".to_owned()).hint(UPGRADE)
         })?;
-    check_end(rest)?;
+    check_end(deserializer.get_ref())?;
     if has_unknown_field {
         let message = "it has a field that this build does not know";
         return Err(Fault::unsupported(message).hint(UPGRADE));
