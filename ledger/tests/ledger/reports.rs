@@ -3,6 +3,7 @@
 use holdfast_ledger::{Action, Checkpoint, Report, ReportBody, ReportOutcome, TaskView};
 use holdfast_types::{ByteCount, Epoch, RowCount, TaskId};
 
+use crate::compat::snapshot;
 use crate::world::{World, checkpoint, key, object, plan_of, relation, tile};
 
 fn delta(from: &str, to: &str, last: bool) -> ReportBody {
@@ -226,9 +227,9 @@ fn spans_in_hundreds_shrink_when_they_are_done() {
     let plan = world.lease_all(job).swap_remove(0);
     let names: Vec<String> = (0..700).map(|n| format!("{n:04}")).collect();
     let bounds: Vec<&str> = names.iter().map(String::as_str).collect();
+    let without_spans = snapshot(&world.ledger).len();
     world.accepted(&plan, batch(0, 1, &bounds, true));
-    let mut before = Vec::new();
-    world.ledger.write_snapshot(&mut before).expect("written");
+    let before = snapshot(&world.ledger).len() - without_spans;
     // Work from both ends, so that finished chunks lie on both sides of unfinished ones.
     for round in 0..350usize {
         let ready: Vec<_> = world
@@ -244,14 +245,8 @@ fn spans_in_hundreds_shrink_when_they_are_done() {
         }
     }
     let view = world.lease_all(job).swap_remove(0);
-    let mut after = Vec::new();
-    world.ledger.write_snapshot(&mut after).expect("written");
-    assert!(
-        after.len() < before.len() / 2,
-        "{} {}",
-        after.len(),
-        before.len()
-    );
+    let after = snapshot(&world.ledger).len() - without_spans;
+    assert!(after < before / 2, "{after} {before}");
     world.accepted(&view, checkpoint(&view, None, 1, false));
     world.run_to_end();
 }
