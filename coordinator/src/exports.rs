@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use crate::core::Core;
 use crate::jobs::restore::export_spec;
+use crate::open_exports::OpenExport;
 use crate::protection_records::record_read;
 use crate::stored_location::for_worker;
 use crate::worker_requests::ask_worker;
@@ -28,7 +29,6 @@ pub(crate) async fn open(
 ) -> Result<v1::OpenExportResponse, Fault> {
     let term = core.current_term.handle().ok_or_else(no_leader)?.term;
     let (spec, notes) = export_spec(core, request).await?;
-    Box::pin(record_read(core, "export", &spec)).await;
     let database = match &spec.target {
         Target::Databases(names) => names.first(),
         Target::Tables(names) => names.first().map(|table| &table.database),
@@ -46,7 +46,7 @@ pub(crate) async fn open(
         notes,
     };
     let mut all = term.exports.0.lock();
-    all.retain(|_, (_, used)| now.saturating_sub(*used) < PATIENCE);
+    all.retain(|_, export| now.saturating_sub(export.used) < PATIENCE);
     if all.len() >= MAX_OPEN {
         return Err(Fault::new(
             ErrorCode::ResourceExhausted,
@@ -54,7 +54,12 @@ pub(crate) async fn open(
         )
         .hint("try again in a few minutes"));
     }
-    all.insert(id, (Arc::new(spec), now));
+    let export = OpenExport {
+        spec: Arc::new(spec),
+        used: now,
+        is_recorded: false,
+    };
+    all.insert(id, export);
     Ok(opened)
 }
 
@@ -71,12 +76,21 @@ pub(crate) async fn read(
         Fault::not_found("the export is no longer open: the leader has changed, or it was not read for ten minutes").hint("run the command again")
     };
     let id: Digest = request.export.parse().map_err(|_| is_closed())?;
-    let spec = {
+    let has_data = part.is_some_and(|part| part != ExportPart::Definitions);
+    let (spec, was_recorded) = {
         let mut all = term.exports.0.lock();
-        let (spec, _) = all.remove(&id).ok_or_else(is_closed)?;
-        all.extend(part.map(|_| (id, (Arc::clone(&spec), core.env.clock.monotonic()))));
-        spec
+        let export = all.get_mut(&id).ok_or_else(is_closed)?;
+        let found = (Arc::clone(&export.spec), export.is_recorded);
+        export.used = core.env.clock.monotonic();
+        export.is_recorded |= has_data;
+        if part.is_none() {
+            all.remove(&id);
+        }
+        found
     };
+    if has_data && !was_recorded {
+        Box::pin(record_read(core, "export", &spec)).await;
+    }
     let resolve = || {
         core.replica.read(|ledger| {
             for_worker(

@@ -109,8 +109,9 @@ impl Scene {
         let address = format!("127.0.0.1:{}", free_port());
         let data = root.join("cluster");
         let start = format!(
-            "start --single --listen {address} --data-dir {}",
-            data.display()
+            "start --single --listen {address} --data-dir {} --external-io-allow-dir {}",
+            data.display(),
+            root.display()
         );
         let cluster = Process::start(
             "cluster",
@@ -265,6 +266,8 @@ fn an_option_without_effect_is_refused_and_sql_gets_its_hints_in_sql() {
     scene.run(add);
     let update = "holdfast schedule update nightly --no-chain true";
     assert_ends(&scene.types(update), 2, "no_chain contradicts");
+    let copy = "holdfast schedule update nightly --copy-to /not/allowed";
+    assert_ends(&scene.types(copy), 4, "outside the directories");
 
     scene.run("holdfast backup shop --into $PWD/once --no-chain");
     let restore = "holdfast sql \"RESTORE DATABASE shop FROM LATEST IN 'file://$PWD/once'\"";

@@ -189,3 +189,25 @@ fn the_jobs_of_pg_cron_can_be_left_out_by_a_role_that_cannot_read_them() {
     );
     assert_eq!(shop.sql(COUNT), "0");
 }
+
+#[test]
+fn the_report_lists_an_export_and_not_the_draft_of_a_mask() {
+    let shop = ShopServer::new(ORDERS);
+    let home = TestDirectory::create();
+    let collection = home.path("backups/shop");
+    let machine = Machine::new(&home, &collection);
+    machine.protect_quickly(&shop.server, "");
+    let count_exports = || {
+        let report = machine.types("holdfast backups report shop");
+        report.assert_ok();
+        report.stdout.matches(" export ").count()
+    };
+    let draft =
+        "touch mask.toml; holdfast restore shop --new-db-name staging --mask mask.toml --dry-run";
+    machine.expect(draft, 4, "add the printed lines");
+    assert_eq!(count_exports(), 0);
+    machine
+        .types("holdfast export shop --output shop.dump")
+        .assert_ok();
+    assert_eq!(count_exports(), 1);
+}
