@@ -175,7 +175,7 @@ impl ComparedTables {
             left.push(changes.describe_refusal(table, why));
         }
         let untouched = self.waiting.into_keys().chain(self.refused.into_keys());
-        left.extend(schema.list_shortfalls(&untouched.collect()));
+        left.extend(schema.list_shortfalls(&untouched.collect(), &self.tables));
         if !left.is_empty() {
             plan.notes.extend(keep_orm_record(&mut self.tables));
         }

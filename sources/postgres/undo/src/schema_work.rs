@@ -401,13 +401,21 @@ impl SchemaWork {
     }
 
     /// Describes what stays of the migrations. The tables in `refused` are left out, because each has its own
-    /// shortfall with a remedy.
-    pub(crate) fn list_shortfalls(&self, refused: &BTreeSet<QualifiedName>) -> Vec<Shortfall> {
+    /// shortfall with a remedy. The undo of `tables` may bring back the columns that a remedy needs.
+    pub(crate) fn list_shortfalls(
+        &self,
+        refused: &BTreeSet<QualifiedName>,
+        tables: &[UndoTable],
+    ) -> Vec<Shortfall> {
         let mut steps = self.steps.clone();
         // An empty column under the old name would only hide the loss.
         steps.retain(|step| !refused.iter().any(|table| step.is_of(table)));
         let mut shortfalls = self.shortfalls.clone();
-        for (object, remedy) in describe_steps(&steps) {
+        for (object, mut remedy) in describe_steps(&steps) {
+            let mut altered = tables.iter().filter(|table| table.repair.has_statements());
+            if altered.any(|table| table.live.name.to_string() == object) {
+                remedy.insert_str(0, "accept this once, so that the columns come back; then ");
+            }
             let what = format!("the migration's change of {object} stays");
             shortfalls.push(ShortfallKind::Schema.of(object, what, remedy));
         }

@@ -125,10 +125,15 @@ async fn dropped_replaced_and_rewritten_columns_come_back() {
 }
 
 fn a_required_column_comes_back_without_breaking_insertions(deploy: &Deploy) {
+    deploy.commit("CREATE STATISTICS of_items ON amount, label FROM items");
+    deploy.add_point();
     let migration = deploy.migrate(2, "ALTER TABLE items DROP amount");
     deploy.add_point();
 
-    deploy.undo_despite(&migration, "column amount still allows nulls");
+    deploy.undo_despite(
+        &migration,
+        "come back; then column amount still allows nulls",
+    );
     let repeated = deploy.undo(&migration, "--yes");
     deploy.commit("INSERT INTO items (id) VALUES (4); UPDATE items SET amount = 40 WHERE id = 4");
     deploy.follow_advice(&repeated);

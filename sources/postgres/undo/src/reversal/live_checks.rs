@@ -1,7 +1,7 @@
 //! The conditions in SQL that say whether the live database still needs a step.
 
 use holdfast_postgres_schema::{Entry, Kind};
-use holdfast_postgres_server::identifier::{literal, qualified};
+use holdfast_postgres_server::identifier::{literal, qualified, quote};
 use holdfast_postgres_server::qualified_name::QualifiedName;
 
 use super::{is_relation, name_relation};
@@ -41,6 +41,12 @@ pub(super) fn ask_existence(entry: &Entry, home: Option<&Entry>) -> Option<Strin
         kind if is_relation(entry) || matches!(kind, Kind::Index | Kind::Sequence) => Some(
             format!("({} IS NOT NULL)", find_relation(&name_relation(entry))),
         ),
+        // Its definition lists the columns in the table's order, in which one that came back is last.
+        _ if entry.label == "STATISTICS" => Some(format!(
+            "EXISTS (SELECT FROM pg_catalog.pg_statistic_ext WHERE stxnamespace = pg_catalog.to_regnamespace({}) AND stxname = {})",
+            literal(&quote(entry.schema.as_deref()?)),
+            literal(&entry.name)
+        )),
         _ => None,
     }
 }
