@@ -22,16 +22,14 @@ use std::collections::BTreeMap;
 
 use crate::error::{is_damage, is_refused_removal};
 use crate::layout;
-use crate::store::{CollectionStore, ObjectPurpose, StoredObject, check_length};
+use crate::store::{
+    CollectionStore, ObjectPurpose, SMALL_AT_ONCE, SMALL_OBJECT, StoredObject, check_length,
+};
 use crate::uri::StoreLocality;
 pub use log::{LogScan, LogToCopy};
 
-/// The number of objects that one call copies at once.
+/// The number of large objects that one call copies at once.
 const AT_ONCE: usize = 3;
-
-/// The same for objects of up to this size, whose time is that of the round trips.
-const SMALL_AT_ONCE: usize = 16;
-const SMALL_BYTES: ByteCount = ByteCount(1 << 20);
 
 /// An object of the collection that is read.
 #[derive(Debug, Clone)]
@@ -187,7 +185,7 @@ impl ChainCopier {
             .iter()
             .map(|object| self.copy_object(object))
             .collect();
-        let are_small = objects.iter().all(|object| object.length <= SMALL_BYTES);
+        let are_small = objects.iter().all(|object| object.length <= SMALL_OBJECT);
         let at_once = if are_small { SMALL_AT_ONCE } else { AT_ONCE };
         let mut copies = stream::iter(copies).buffer_unordered(at_once);
         let mut damage = FirstDamage::default();

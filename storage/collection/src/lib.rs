@@ -91,7 +91,7 @@ pub use provider::{StoreProvider, SystemStores};
 pub use residency::{Amount, ResidencyReport, StoreHoldings};
 pub use scope::{LayerScope, ScopeItem};
 pub use span_object::SpanObject;
-pub use store::{CollectionStore, LAYERS_AT_ONCE};
+pub use store::{CollectionStore, LAYERS_AT_ONCE, SMALL_OBJECT};
 pub use succession::TakenUpChain;
 pub use sweep::SweepReport;
 pub use test_records::{RecordedRestore, TestOutcome, TestRecord, TestRecordName};

@@ -40,6 +40,10 @@ const FIRST_PAUSE: Duration = Duration::from_millis(50);
 pub(crate) const CONCURRENCY: usize = 8;
 /// How many layers' metadata is read at once. That takes hardly more than one round trip.
 pub const LAYERS_AT_ONCE: usize = 32;
+/// The size up to which an object's time is that of its round trips.
+pub const SMALL_OBJECT: ByteCount = ByteCount(1 << 20);
+/// How many such objects are copied or verified at once.
+pub(crate) const SMALL_AT_ONCE: usize = 16;
 
 /// A handle to a collection. Cheap to clone, and all clones refer to the same collection.
 ///

@@ -1,10 +1,11 @@
 //! Verifies stored objects against their manifest.
 
+use futures::{StreamExt, stream};
 use holdfast_format::{CatalogFile, ManifestEntry, SpanFileReader, TupleFileReader};
 use holdfast_types::{ByteCount, ErrorCode, Fault, Findings, LayerPath, ObjectKind, RowCount};
 
 use crate::layers::data_key;
-use crate::store::{CollectionStore, StoredObject, damaged};
+use crate::store::{CollectionStore, SMALL_AT_ONCE, SMALL_OBJECT, StoredObject, damaged};
 
 /// The depth of a verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,8 +74,8 @@ impl VerifyReport {
 }
 
 impl CollectionStore {
-    /// Verifies objects of a layer one after another, continuing after damage, and adds the results
-    /// to the report.
+    /// Verifies objects of a layer and adds the results to the report, continuing after damage. If all
+    /// are small, they are read side by side.
     ///
     /// # Errors
     /// A store error other than damage or absence. The object is then not reported.
@@ -85,12 +86,19 @@ impl CollectionStore {
         depth: Depth,
         report: &mut VerifyReport,
     ) -> Result<(), Fault> {
-        for entry in entries {
-            let verified = async {
-                let store = self.of_member(path, entry.member).await?;
-                store.verify_object(path, entry, depth).await
-            };
-            match verified.await {
+        let are_small = entries
+            .iter()
+            .all(|entry| entry.object.length <= SMALL_OBJECT);
+        let checks: Vec<_> = entries
+            .iter()
+            .map(|entry| Box::pin(self.verify_object(path, entry, depth)))
+            .collect();
+        let at_once = if are_small { SMALL_AT_ONCE } else { 1 };
+        let mut checked = stream::iter(checks)
+            .buffered(at_once)
+            .zip(stream::iter(entries));
+        while let Some((outcome, entry)) = checked.next().await {
+            match outcome {
                 Ok(()) => report.rows += entry.object.rows.0,
                 Err(fault) if matches!(fault.code, ErrorCode::Corrupted | ErrorCode::NotFound) => {
                     report.add(Damage {
@@ -114,11 +122,12 @@ impl CollectionStore {
         entry: &ManifestEntry,
         depth: Depth,
     ) -> Result<(), Fault> {
+        let store = self.of_member(path, entry.member).await?;
         let at = data_key(path, entry);
         let object = &entry.object;
         let missing = || Fault::not_found(format!("object {at} is missing"));
         match depth {
-            Depth::Length => match self.head(&at).await? {
+            Depth::Length => match store.head(&at).await? {
                 None => Err(missing()),
                 Some(meta) if meta.size == object.length.0 => Ok(()),
                 Some(meta) => Err(damaged(
@@ -134,14 +143,14 @@ impl CollectionStore {
                     length: object.length,
                     digest: object.digest,
                 };
-                let compared = self.compare(&at, expected).await;
+                let compared = store.compare(&at, expected).await;
                 compared.map_err(|fault| match fault.code {
                     ErrorCode::NotFound => missing(),
                     _ => fault,
                 })
             }
             Depth::Rows => {
-                let bytes = match self.get_verified(path, object).await {
+                let bytes = match store.get_verified(path, object).await {
                     Err(fault) if fault.code == ErrorCode::NotFound => return Err(missing()),
                     other => other?,
                 };

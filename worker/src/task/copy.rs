@@ -1,8 +1,8 @@
 //! Copies chains into another collection.
 //!
-//! A span is a range of the objects that one layer lacks, or the log of one database. Spans only move
-//! bytes, and leave damaged objects behind. The finish task copies whatever is still missing, commits
-//! the layers in order, and reports each chain that it cannot complete.
+//! A span is a range of the objects that a chain's layers lack, or the log of one database. Many small layers
+//! share a span. Spans only move bytes, and leave damaged objects behind. The finish task copies whatever is
+//! still missing, commits the layers in order, and reports each chain that it cannot complete.
 
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -25,9 +25,12 @@ use super::plan_batches::PlanBatches;
 use crate::bounds::{LOGGED_DEADLINE, MANIFEST_DEADLINE, STORE_DEADLINE};
 use crate::core::Core;
 
-/// The maximum number of spans of one layer. The number is small because each span lists the whole
-/// layer.
+/// The maximum number of spans for a chain's layers. The number is small because each span lists its whole
+/// layers.
 const MAX_SPANS: u64 = 64;
+
+/// What an object adds to a span beside its bytes. Its round trips take as long as that many bytes would.
+const OBJECT_COST: u64 = 512 << 10;
 
 /// The objects and bytes that one checkpoint covers.
 const GROUP_OBJECTS: usize = 64;
@@ -109,16 +112,18 @@ async fn skip_damage<T: Default>(work: impl Future<Output = Result<T, Fault>>) -
     })
 }
 
-/// Cuts sorted keys into spans of at least `size` bytes.
+/// Cuts sorted keys into spans that cost at least `size` bytes.
 fn cut<'a>(
     keys: impl Iterator<Item = (&'a str, ByteCount)>,
     size: u64,
 ) -> Vec<(KeyRange, ByteCount)> {
     let mut spans: Vec<(KeyRange, ByteCount)> = Vec::new();
+    let mut cost = 0;
     for (key, length) in keys {
         let start = match spans.last_mut() {
-            Some((range, weight)) if weight.0 < size || range.start == key.as_bytes() => {
+            Some((range, weight)) if cost < size || range.start == key.as_bytes() => {
                 *weight += length;
+                cost += length.0 + OBJECT_COST;
                 continue;
             }
             Some((range, _)) => {
@@ -127,6 +132,7 @@ fn cut<'a>(
             }
             None => Bytes::new(),
         };
+        cost = length.0 + OBJECT_COST;
         spans.push((
             KeyRange {
                 start,
@@ -138,10 +144,53 @@ fn cut<'a>(
     spans
 }
 
+/// Returns the range of the keys in a layer's directory.
+fn keys_of(path: &LayerPath) -> KeyRange {
+    // The digit 0 follows the slash.
+    KeyRange {
+        start: format!("{path}/").into(),
+        end: format!("{path}0").into(),
+    }
+}
+
+/// Returns the layers of each chain, with the index of the first. That is the relation of their spans.
+fn group_by_chain(spec: &CopySpec) -> impl Iterator<Item = (RelationId, &[LayerPath])> {
+    let mut next = 0;
+    let chains = spec.layers.chunk_by(|one, other| one.full == other.full);
+    chains.map(move |layers| {
+        let first = RelationId(next);
+        next += layers.len() as u64;
+        (first, layers)
+    })
+}
+
+/// Lists the objects in `range` that the target lacks of one chain's layers, sorted by key.
+async fn list_missing(
+    context: &TaskContext,
+    copier: &ChainCopier,
+    layers: &[LayerPath],
+    range: &KeyRange,
+) -> Result<Vec<ObjectToCopy>, Halt> {
+    let mut layers = layers.to_vec();
+    layers.retain(|path| keys_of(path).overlaps(range));
+    let mut objects = Vec::new();
+    for group in layers.chunks(LAYERS_AT_ONCE) {
+        let mut listings = Vec::new();
+        for path in group {
+            listings.push(Box::pin(skip_damage(copier.missing_objects(path))));
+        }
+        let listing = context.read("listing layers", MANIFEST_DEADLINE, try_join_all(listings));
+        objects.extend(listing.await?.into_iter().flatten());
+    }
+    objects.retain(|object| range.contains(object.key().as_bytes()));
+    objects.sort_by(|one, other| one.key().cmp(other.key()));
+    Ok(objects)
+}
+
 fn cut_objects(objects: &[ObjectToCopy], span_size: ByteCount) -> Vec<(KeyRange, ByteCount)> {
-    let total: u64 = objects.iter().map(|object| object.length().0).sum();
+    let costs = objects.iter().map(|object| object.length().0 + OBJECT_COST);
     let keys = objects.iter().map(|object| (object.key(), object.length()));
-    cut(keys, span_size.0.max(total / MAX_SPANS))
+    cut(keys, span_size.0.max(costs.sum::<u64>() / MAX_SPANS))
 }
 
 async fn plan(
@@ -151,28 +200,20 @@ async fn plan(
 ) -> Result<(), Halt> {
     let spec = both.spec;
     let mut batches = PlanBatches::new(context);
-    let mut relations = (0..).map(RelationId);
-    let list = |path: &'_ LayerPath| {
-        let path = path.clone();
-        Box::pin(async move {
-            let listing =
-                skip_damage(async { both.copier(&path.full).await?.missing_objects(&path).await });
-            let doing = format!("listing layer {path}");
-            context
-                .read(&doing, MANIFEST_DEADLINE, Box::pin(listing))
-                .await
-        })
-    };
-    let mut listed = Vec::new();
-    for group in spec.layers.chunks(LAYERS_AT_ONCE) {
-        let all = try_join_all(group.iter().map(list)).await?;
-        listed.extend(all.iter().map(|objects| cut_objects(objects, span_size)));
-    }
-    for (spans, relation) in listed.into_iter().zip(&mut relations) {
-        for (range, weight) in spans {
+    for (relation, layers) in group_by_chain(spec) {
+        let opening = skip_damage(async { both.copier(&layers[0].full).await.map(Some) });
+        let Some(copier) = context
+            .read("opening a chain", STORE_DEADLINE, opening)
+            .await?
+        else {
+            continue;
+        };
+        let objects = list_missing(context, &copier, layers, &KeyRange::all()).await?;
+        for (range, weight) in cut_objects(&objects, span_size) {
             batches.span(relation, &range, weight).await?;
         }
     }
+    let relations = (spec.layers.len() as u64..).map(RelationId);
     let chains_with_logs = if spec.copies_logs {
         spec.chains.as_slice()
     } else {
@@ -223,23 +264,17 @@ async fn copy_objects(
     both: &Collections<'_>,
     span: &SpanWork,
 ) -> Result<(), Halt> {
-    let path = usize::try_from(span.relation.0)
-        .ok()
-        .and_then(|index| both.spec.layers.get(index))
+    let (_, layers) = group_by_chain(both.spec)
+        .take_while(|(first, _)| *first <= span.relation)
+        .last()
         .ok_or_else(no_such_span)?;
-    let doing = format!("copying layer {path}");
+    let full = &layers[0].full;
+    let doing = format!("copying the layers of {full}");
     let range = context.open_range(&span.frontier, &span.end)?;
     let copier = context
-        .read(&doing, STORE_DEADLINE, both.copier(&path.full))
+        .read(&doing, STORE_DEADLINE, both.copier(full))
         .await?;
-    let mut objects = context
-        .read(
-            &doing,
-            MANIFEST_DEADLINE,
-            skip_damage(copier.missing_objects(path)),
-        )
-        .await?;
-    objects.retain(|object| range.contains(object.key().as_bytes()));
+    let objects = list_missing(context, &copier, layers, &range).await?;
     let reporter = context.reporter();
     let mut frontier = Frontier::of(span);
     let mut rest = objects.as_slice();

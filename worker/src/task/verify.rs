@@ -10,7 +10,9 @@ mod log;
 use bytes::Bytes;
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt};
-use holdfast_collection::{CollectionStore, Depth, LAYERS_AT_ONCE, Presence, VerifyReport};
+use holdfast_collection::{
+    CollectionStore, Depth, LAYERS_AT_ONCE, Presence, SMALL_OBJECT, VerifyReport,
+};
 use holdfast_format::{Layer, ManifestEntry};
 use holdfast_proto::{SpanWork, Work};
 use holdfast_types::{
@@ -360,13 +362,14 @@ impl Stage for Checker {
 
     async fn run(&mut self, entries: Vec<ManifestEntry>) -> Result<Self::Output, Fault> {
         let mut report = VerifyReport::default();
-        for entry in &entries {
+        let is_small = |entry: &ManifestEntry| entry.object.length <= SMALL_OBJECT;
+        for together in entries.chunk_by(|one, next| is_small(one) && is_small(next)) {
             self.gate.check()?;
-            let one = std::slice::from_ref(entry);
             self.store
-                .verify_objects(&self.path, one, self.depth, &mut report)
+                .verify_objects(&self.path, together, self.depth, &mut report)
                 .await?;
-            self.activity.read(entry.object.length.0);
+            let lengths = together.iter().map(|entry| entry.object.length.0);
+            self.activity.read(lengths.sum());
         }
         Ok(summarise(&report))
     }
