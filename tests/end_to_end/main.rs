@@ -27,6 +27,7 @@ mod first_backup;
 mod fleet;
 mod health;
 mod histories;
+mod late_keys;
 mod masks;
 mod mishaps;
 mod notifications;

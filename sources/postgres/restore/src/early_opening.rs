@@ -209,7 +209,7 @@ impl<'a> EarlyOpening<'a> {
         marks.create(&new.session().await?).await?;
         self.load_first(first, &definitions, new).boxed().await?;
         DatabaseFinisher::new(self.resources, self.restore, first, self.layer_reader)
-            .finish_new(&definitions, target, None, new)
+            .finish_new(&definitions, &definitions.steps(), target, None, new)
             .boxed()
             .await?;
         Ok(())

@@ -8,6 +8,7 @@ pub mod database;
 pub(crate) mod duplicates;
 mod excess_rights;
 pub(crate) mod indexes;
+mod late_keys;
 pub mod matviews;
 mod own_sql;
 pub mod publish;
@@ -22,6 +23,7 @@ use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, RowSum};
 
 use self::database::DatabaseFinisher;
+use self::late_keys::LateKeys;
 use self::related_objects::{RelatedObjects, publish_tables};
 use crate::database_destination::find_destination;
 use crate::early_opening::{EarlyOpening, has_opened_whole};
@@ -51,6 +53,7 @@ pub(crate) async fn finish_restore(
     let mut maintenance = Some(maintenance);
     let mut total = RowSum::default();
     let mut finished = Vec::new();
+    let mut late_keys = Vec::new();
     for database in &selection.databases {
         if matches!(database.stage, SelectionStage::First(_))
             || has_opened_whole(server, restore, database, &selection.databases)
@@ -67,8 +70,18 @@ pub(crate) async fn finish_restore(
         let finisher = DatabaseFinisher::new(resources, restore, database, layer_reader);
         let sum = match find_destination(server, restore, database, layer_reader).await? {
             DatabaseDestination::New(new) => {
+                let mut steps = definitions.steps();
+                let late = LateKeys::extract(
+                    &mut steps,
+                    restore,
+                    database,
+                    &definitions,
+                    &new,
+                    layer_reader,
+                );
+                late_keys.push((&database.name, late.boxed().await?));
                 finisher
-                    .finish_new(&definitions, &target, maintenance.take(), &new)
+                    .finish_new(&definitions, &steps, &target, maintenance.take(), &new)
                     .boxed()
                     .await?
             }
@@ -130,6 +143,12 @@ pub(crate) async fn finish_restore(
             .accept(&new, &target)
             .boxed()
             .await?;
+    }
+    for (name, keys) in &late_keys {
+        keys.announce(restore, name);
+    }
+    for (name, keys) in late_keys {
+        keys.validate(resources, restore, name).boxed().await?;
     }
     if !restore.purpose.is_test() {
         server.wait_for_standbys(restore).boxed().await;

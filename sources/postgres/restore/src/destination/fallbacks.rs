@@ -101,6 +101,14 @@ pub fn reason(context: &str, fault: &Fault) -> String {
     reason.unwrap_or(&fault.message).to_owned()
 }
 
+/// Words the failure of a step that validates the source's own rows, and its remedy.
+pub(crate) fn describe_unvalidated(step: &Step, reason: &str) -> (String, String) {
+    (
+        format!("put back NOT VALID: {}: {reason}", step.name),
+        format!("correct the rows, then {}", step.manual_sql()),
+    )
+}
+
 /// Runs statements under a savepoint, so that the transaction survives a rejection. Returns the
 /// error if the server rejects them.
 pub async fn try_in_savepoint(
@@ -181,11 +189,10 @@ impl WorkDatabase {
                 format!("put back NOT VALID: {}: {reason}", step.name),
                 format!("as a role that may read all rows, {}", step.manual_sql()),
             ),
-            StepFallback::NotValid => (
-                LESS,
-                format!("put back NOT VALID: {}: {reason}", step.name),
-                format!("correct the rows, then {}", step.manual_sql()),
-            ),
+            StepFallback::NotValid => {
+                let (what, remedy) = describe_unvalidated(step, &reason);
+                (LESS, what, remedy)
+            }
             // The late tables of an open database have the backup's rows, whatever the application did since.
             StepFallback::Orphans => (
                 if self.completes_open_database {

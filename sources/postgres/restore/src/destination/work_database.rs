@@ -15,6 +15,7 @@ use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_postgres_server::text_row::{query_rows, run_alone};
 use holdfast_types::{Fault, ScratchMark};
 use parking_lot::{Mutex, MutexGuard};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -279,7 +280,7 @@ impl WorkDatabase {
         });
         // A transaction with several steps locks several tables. All sessions use the same table
         // order, so they cannot deadlock.
-        checks.sort_by_key(|(table, ..)| *table);
+        checks.sort_by_key(|(table, bytes, _)| (Reverse(*bytes), *table));
         let checks: Vec<_> = checks
             .into_iter()
             .map(|(_, bytes, step)| (bytes, step))

@@ -3,7 +3,7 @@
 use futures::FutureExt;
 use holdfast_postgres_layer::catalog::from_json;
 use holdfast_postgres_layer::fingerprint::fingerprint;
-use holdfast_postgres_schema::{Kind, sequences};
+use holdfast_postgres_schema::{Kind, Plan, sequences};
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_postgres_server::text_row::run;
@@ -117,6 +117,7 @@ impl<'a> DatabaseFinisher<'a> {
     pub(crate) async fn finish_new(
         self,
         definitions: &DatabaseSchema,
+        steps: &Plan,
         target: &TargetFacts,
         maintenance: Option<Session>,
         new: &DatabaseRestore,
@@ -149,7 +150,6 @@ impl<'a> DatabaseFinisher<'a> {
             return self.read_back(new.hidden()).await;
         }
         let mut sum = RowSum::default();
-        let steps = definitions.steps();
         let is_whole = matches!(self.database.into, TargetDatabase::New(None));
         let lacks_objects = !self.database.without.entries.is_empty()
             || matches!(self.database.stage, SelectionStage::First(_));
@@ -178,7 +178,7 @@ impl<'a> DatabaseFinisher<'a> {
         new.fill_provider_tables(self.database, &reporter)
             .boxed()
             .await?;
-        new.indexes(&steps, self.resources.limits.for_indexes(), &reporter)
+        new.indexes(steps, self.resources.limits.for_indexes(), &reporter)
             .await?;
         if !self.restore.options.schema_only {
             let mut values = sequence_values(self.database, self.layer_reader).await?;
@@ -205,7 +205,7 @@ impl<'a> DatabaseFinisher<'a> {
                 reporter.shortfall(ShortfallKind::Sequences.describe(refused, None))?;
             }
         }
-        new.after(&steps, self.resources.limits.for_indexes(), &reporter)
+        new.after(steps, self.resources.limits.for_indexes(), &reporter)
             .await?;
         // A restore test refreshes no view, because its query may act on other servers.
         let mut views = match (self.restore.options.schema_only || new.is_test(), is_whole) {
@@ -216,7 +216,7 @@ impl<'a> DatabaseFinisher<'a> {
             definitions.keep_created(&mut views);
         }
         new.fill(
-            &steps,
+            steps,
             &views,
             self.resources.limits.for_indexes(),
             &reporter,
@@ -250,7 +250,7 @@ impl<'a> DatabaseFinisher<'a> {
             .boxed()
             .await?;
         check_no_crash(session).await?;
-        new.finish(&steps, &reporter).await?;
+        new.finish(steps, &reporter).await?;
         Ok(sum)
     }
 
