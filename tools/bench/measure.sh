@@ -6,7 +6,7 @@ if [ "${FIRST_PROCESS-}" != $$ ]; then
   FIRST_PROCESS=1 exec unshare --net --ipc --mount --pid --fork --kill-child --mount-proc bash "$0" "$@"
 fi
 
-holdfast=$(realpath "$1")
+holdfast=$(realpath "$1") scripts=$(realpath "$(dirname "$0")")
 PATH=$(pg_config --bindir):$PATH
 work=$(mktemp -d)
 # In its own PID namespace, this kills only what the script has started.
@@ -41,6 +41,19 @@ measure() {
   awk -v name="$name" -v ticks=$(($(count_ticks) - ticks)) -v bytes=$(($(count_stored_bytes) - bytes)) '{
     printf "| %s | %.1f s | %.1f s | %.1f s | %d MiB | %.2f MiB |\n", name, $1, $2 + $3, ticks / 100, $4 / 1024, bytes / 2^20
   }' usage
+  cut -d ' ' -f 1 usage >>"times/$name"
+}
+
+# Prints the median of the ratios between the times of two measurements, round by round.
+compare() {
+  paste "times/$1" "times/$2" | awk '{ print $1 / $2, $1, $2 }' | sort -g | awk -v what="$1, against $2" '
+    { rounds[NR] = sprintf("%.2f (%.1f s, %.1f s)", $1, $2, $3) }
+    END { print "| " what " | " rounds[int((NR + 1) / 2)] " |" }'
+}
+
+fill_like_an_application() {
+  psql -Xq -v ON_ERROR_STOP=1 -v tasks="$1" -f "$scripts/application.sql" $shop
+  echo "a database of $(run_sql "SELECT pg_size_pretty(pg_database_size('shop'))")"
 }
 
 measure_restore() {
@@ -69,7 +82,7 @@ stop_follower() {
 }
 
 install -d -o nobody data
-mkdir stored
+mkdir stored times
 runuser -u nobody -- initdb --no-sync --username=postgres --auth=trust --locale=C.UTF-8 -D data >/dev/null
 start_server -c wal_level=logical
 psql -Xq $server -c 'CREATE DATABASE shop'
