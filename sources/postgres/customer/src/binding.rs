@@ -2,10 +2,11 @@
 
 use holdfast_postgres_server::layout::{Column, Layout};
 use holdfast_postgres_server::tuple::{Field, fields_of};
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::key_form::KeyForm;
+use crate::key_form::{KeyBytes, KeyForm};
 use crate::link_map::{
     LinkId, LinkMap, LinkOrigin, LinkParent, RowKey, TableId, TargetId, TypeColumn,
 };
@@ -16,8 +17,8 @@ const MAX_CACHED_TYPES: usize = 1000;
 /// What applications store for "none" in a column without a foreign key.
 const PLACEHOLDERS: [&[u8]; 3] = [b"", b"0", b"-1"];
 
-/// The values of one row.
-pub struct RowValues<'a>(Vec<Field<'a>>);
+/// The values of one row. Every row of a backup becomes one, so the usual row needs no allocation.
+pub struct RowValues<'a>(SmallVec<Field<'a>, 24>);
 
 /// What a value of a type column stands for.
 #[derive(Debug, Clone, Copy)]
@@ -142,8 +143,8 @@ impl TableBinding {
         &mut self,
         row: &RowValues<'_>,
         are_all_wanted: bool,
-    ) -> Vec<(LinkId, RowKey)> {
-        let mut references = Vec::new();
+    ) -> SmallVec<(LinkId, RowKey), 4> {
+        let mut references = SmallVec::new();
         for place in 0..self.map.roles[self.table].links.len() {
             let id = self.map.roles[self.table].links[place];
             if are_all_wanted || self.map.links[id].decides() {
@@ -223,7 +224,7 @@ impl TableBinding {
 }
 
 fn to_text(value: &[u8], form: KeyForm) -> String {
-    let mut text = Vec::new();
+    let mut text = KeyBytes::new();
     form.write(value, KeyForm::Text, &mut text);
     String::from_utf8_lossy(&text).into_owned()
 }

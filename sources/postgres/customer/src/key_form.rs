@@ -6,9 +6,14 @@
 use holdfast_postgres_schema::definition::{TypeDefinition, take_type_name};
 use holdfast_postgres_schema::{Archive, Clause, Entry, Kind};
 use holdfast_postgres_server::layout::{Column, Oid};
+use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use tokio_postgres::types::Type;
+use uuid::Uuid;
+
+/// The bytes of a key. A UUID and its length need no allocation.
+pub(crate) type KeyBytes = SmallVec<u8, 40>;
 
 /// How a column's values are compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -133,7 +138,7 @@ impl KeyForm {
     }
 
     /// Appends a stored value, as it is compared with the values of `parent`.
-    pub(crate) fn write(self, value: &[u8], parent: Self, key: &mut Vec<u8>) {
+    pub(crate) fn write(self, value: &[u8], parent: Self, key: &mut KeyBytes) {
         match self {
             Self::Integer => {
                 let sign = if value.first() < Some(&0x80) { 0 } else { -1 };
@@ -166,7 +171,7 @@ impl KeyForm {
 
     /// Converts a value that the user has typed. Returns `None` if it is none of this form.
     pub(crate) fn read(self, text: &str) -> Option<Vec<u8>> {
-        let mut key = Vec::new();
+        let mut key = KeyBytes::new();
         match self {
             Self::Integer | Self::Numeric => {
                 key.extend(text.parse::<i128>().ok()?.to_string().bytes())
@@ -175,7 +180,7 @@ impl KeyForm {
             Self::Text | Self::Padded | Self::Folded => self.write(text.as_bytes(), self, &mut key),
             Self::Bytes(_) | Self::Unsupported => return None,
         }
-        Some(key)
+        Some(key.into_vec())
     }
 }
 
@@ -205,18 +210,13 @@ fn parse_uuid(text: &str) -> Option<[u8; 16]> {
     (digits.len() == 32).then(|| number.to_be_bytes())
 }
 
-fn write_uuid(value: &[u8], key: &mut Vec<u8>) {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    for (place, byte) in value.iter().enumerate() {
-        if [4, 6, 8, 10].contains(&place) {
-            key.push(b'-');
-        }
-        key.extend([byte >> 4, byte & 15].map(|digit| DIGITS[usize::from(digit)]));
-    }
+fn write_uuid(value: &[u8], key: &mut KeyBytes) {
+    let uuid = Uuid::from_slice(value).unwrap_or_default().hyphenated();
+    key.extend(uuid.encode_lower(&mut Uuid::encode_buffer()).as_bytes());
 }
 
 /// Writes a `numeric` without its scale, so that 7.00 equals 7. Its digits have the base 10,000.
-fn write_numeric(value: &[u8], key: &mut Vec<u8>) {
+fn write_numeric(value: &[u8], key: &mut KeyBytes) {
     let words: Vec<i16> = value
         .as_chunks()
         .0
@@ -245,9 +245,9 @@ mod tests {
     use super::*;
 
     fn write(form: KeyForm, value: &[u8], parent: KeyForm) -> Vec<u8> {
-        let mut key = Vec::new();
+        let mut key = KeyBytes::new();
         form.write(value, parent, &mut key);
-        key
+        key.into_vec()
     }
 
     #[test]

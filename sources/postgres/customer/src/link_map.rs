@@ -7,7 +7,7 @@ use holdfast_types::customer::{CustomerChoice, NamedRows};
 use holdfast_types::{Fault, count_of, printable};
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::key_form::KeyForm;
+use crate::key_form::{KeyBytes, KeyForm};
 use crate::tables::{LinkedTables, TableScope};
 
 /// The index of a table in a [`LinkMap`].
@@ -26,10 +26,10 @@ pub(crate) struct LinkTarget {
 }
 
 /// The values of a target. Each [has its form](KeyForm::write), and follows its length.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct RowKey {
     pub(crate) target: TargetId,
-    pub(crate) values: Vec<u8>,
+    pub(crate) values: KeyBytes,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -114,12 +114,12 @@ impl RowKey {
     pub(crate) fn new(target: TargetId) -> Self {
         Self {
             target,
-            values: Vec::with_capacity(24),
+            values: KeyBytes::new(),
         }
     }
 
     /// Appends the value that `write` writes.
-    pub(crate) fn push(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
+    pub(crate) fn push(&mut self, write: impl FnOnce(&mut KeyBytes)) {
         let start = self.values.len() + size_of::<u32>();
         self.values.resize(start, 0);
         write(&mut self.values);

@@ -7,7 +7,8 @@
 //! The graph has only the rows that some question needs. It says which keys it lacks, and its user finds their rows.
 
 use holdfast_types::{ErrorCode, Fault};
-use std::collections::{BTreeMap, BTreeSet};
+use smallvec::SmallVec;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use crate::binding::{RowValues, TableBinding};
@@ -54,6 +55,8 @@ pub(crate) struct Vote {
     pub(crate) owner: Owner,
 }
 
+pub(crate) type Votes = SmallVec<Vote, 4>;
+
 /// What links see of a row. Rows that look alike are one.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RowFacts {
@@ -77,7 +80,7 @@ struct KeyNode {
 #[derive(Debug)]
 pub struct OwnerGraph {
     pub(crate) map: Arc<LinkMap>,
-    ids: BTreeMap<Arc<RowKey>, KeyId>,
+    ids: HashMap<Arc<RowKey>, KeyId>,
     keys: Vec<KeyNode>,
     /// Each with the number of its copies.
     pub(crate) rows: BTreeMap<RowFacts, u64>,
@@ -94,7 +97,7 @@ impl OwnerGraph {
     pub fn new(map: &Arc<LinkMap>) -> Self {
         Self {
             map: Arc::clone(map),
-            ids: BTreeMap::new(),
+            ids: HashMap::new(),
             keys: Vec::new(),
             rows: BTreeMap::new(),
             wanted: BTreeMap::new(),
@@ -360,7 +363,7 @@ impl OwnerGraph {
     }
 
     /// Keeps the votes that decide.
-    fn keep_deciding(&self, mut votes: Vec<Vote>) -> Vec<Vote> {
+    fn keep_deciding(&self, mut votes: Votes) -> Votes {
         let find_rank = |vote: &Vote| self.map.links[vote.link].rank;
         votes.retain(|vote| vote.owner != Owner::Nobody && find_rank(vote) != LinkRank::Never);
         let best = votes.iter().map(find_rank).min();
@@ -378,7 +381,7 @@ impl OwnerGraph {
         }
     }
 
-    pub(crate) fn list_votes_of(&self, row: &RowFacts) -> Vec<Vote> {
+    pub(crate) fn list_votes_of(&self, row: &RowFacts) -> Votes {
         let votes = row.references.iter().map(|(link, parent)| Vote {
             link: *link,
             owner: self.keys[*parent].owner,
@@ -395,7 +398,7 @@ impl OwnerGraph {
         known.unwrap_or_else(|| self.find_direct_owner(key))
     }
 
-    pub(crate) fn list_votes(&self, binding: &mut TableBinding, row: &RowValues<'_>) -> Vec<Vote> {
+    pub(crate) fn list_votes(&self, binding: &mut TableBinding, row: &RowValues<'_>) -> Votes {
         let votes = binding
             .list_references(row, false)
             .into_iter()
