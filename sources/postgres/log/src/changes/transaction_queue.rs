@@ -71,7 +71,7 @@ impl TransactionQueue {
         self.committed
             .extend(self.spilled.take().map(QueueChunk::File));
         self.committed
-            .push_back(QueueChunk::Memory(self.open.split()));
+            .push_back(QueueChunk::Memory(std::mem::take(&mut self.open)));
     }
 
     /// Moves the open transaction to a file, if it has become large.
@@ -93,7 +93,11 @@ impl TransactionQueue {
                 return Ok(Some(message));
             }
             match self.committed.pop_front() {
-                None => return Ok(None),
+                None => {
+                    // It is empty, but may have the buffer of a large transaction.
+                    self.front = BytesMut::new();
+                    return Ok(None);
+                }
                 // A chunk in memory starts with a message.
                 Some(QueueChunk::Memory(messages)) => self.front = messages,
                 Some(QueueChunk::File(mut spill)) => {
@@ -152,5 +156,24 @@ impl Drop for Spill {
     fn drop(&mut self) {
         // If this fails, the file is overwritten, or removed when the process starts again.
         let _ = self.scratch.env().disk.remove(&self.path);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_env::Env;
+
+    #[tokio::test]
+    async fn a_large_transaction_leaves_no_buffer_behind() {
+        let mut queue = TransactionQueue::new(ScratchDirs::new(Env::system(), "unused"));
+        queue.push(&vec![0; CHUNK_BYTES / 2]);
+        queue.commit(b"B", b"C");
+        let mut messages = 0;
+        while queue.pop().await.expect("it is in memory").is_some() {
+            messages += 1;
+        }
+        assert_eq!(messages, 3);
+        assert!(!queue.open.try_reclaim(1) && !queue.front.try_reclaim(1));
     }
 }

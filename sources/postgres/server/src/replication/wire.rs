@@ -104,6 +104,10 @@ impl Wire {
         };
         if self.is_streaming {
             self.input.reserve(STREAM_BUFFER);
+            // A huge row has left its buffer behind.
+            if self.input.is_empty() && self.input.capacity() > LONGEST_MESSAGE {
+                self.input = BytesMut::with_capacity(STREAM_BUFFER);
+            }
         }
         if self.input.len() > longest {
             return Err(Fault::internal(
