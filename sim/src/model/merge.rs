@@ -96,14 +96,14 @@ impl RestoreLayers {
         let Some(start) = chain.catalogs.last().map(|last| last.end) else {
             return Err(Fault::not_found("no layer ends by that time"));
         };
+        let is_unknown =
+            |entry: &TableEntry| upto.is_some() && entry.content != TableContent::Continued;
         let Some(log) = layer_reader.log() else {
-            let is_unknown =
-                |entry: &TableEntry| upto.is_some() && entry.content != TableContent::Continued;
             return refuse_tables(UNKNOWN_IN_LAYER, &chain.list_names(is_unknown)).map(|()| chain);
         };
         chain.collected = CollectedCommits::read(log.as_ref(), start, restore.as_of).await?;
         let gaps = match &chain.collected {
-            Some(collected) => chain.list_names(|entry| !collected.covers(entry)),
+            Some(collected) => chain.list_names(|entry| is_unknown(entry) || !collected.covers(entry)),
             None if ends_later => chain.list_names(|_| true),
             None => {
                 let message = "the collected log does not reach the restore point";
