@@ -72,7 +72,7 @@ async fn inherits_from_owners(
     // The owner of a database is a member of this role only inside it.
     owners.remove("pg_database_owner");
     owners.insert(&new.facts.owner);
-    let owners = Vec::from_iter(owners);
+    let owners: Vec<_> = owners.into_iter().collect();
     let session = server.maintenance().await?;
     Ok(session.query(OTHERS, &[&owners]).await?.is_empty())
 }
@@ -138,7 +138,7 @@ impl LateKeys {
         restore: &LoggedRestore,
         database: &str,
     ) -> Result<(), Fault> {
-        let mut tables = Vec::from_iter(self.0);
+        let mut tables: Vec<_> = self.0.into_iter().collect();
         if tables.is_empty() {
             return Ok(());
         }
