@@ -32,6 +32,7 @@ for _ in $(seq "${3:-3}"); do
   fi
   measure_restore 'masked restore' stored/plain --mask mask.toml
   measure_restore 'one customer' stored/plain --for "organizations=$(run_sql 'SELECT id FROM organizations LIMIT 1')"
+  run_sql 'CREATE DATABASE copy'
   measure_restore 'a table of 50 rows' stored/plain --table setting_1
 done
 

@@ -14,11 +14,16 @@ echo '{"identities": [{"name": "bench", "credentials": [{"accessKey": "k", "secr
 mkdir s3
 "$weed" -logdir s3 server -dir s3 -ip 127.0.0.1 -master.volumeSizeLimitMB 256 -volume.max 50 \
   -s3 -s3.config s3.json -s3.port.https 8443 -s3.cert.file cert.pem -s3.key.file key.pem >s3.log 2>&1 & disown
-python3 "$scripts/delay.py" 9443 8443 25 2>delay.log & disown
+set_delay() {
+  pkill -f delay.py && sleep 0.5
+  python3 "$scripts/delay.py" 9443 8443 "$1" 2>delay.log & disown
+  sleep 1
+}
+set_delay 25
 until curl -sf --noproxy '*' --aws-sigv4 aws:amz:us-east-1:s3 -u k:s -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' \
   -X PUT http://127.0.0.1:8333/backups; do sleep 1; done
 export SSL_CERT_FILE=$work/cert.pem
-in_bucket() { echo "s3://backups/$1?AWS_ACCESS_KEY_ID=k&AWS_SECRET_ACCESS_KEY=s&AWS_ENDPOINT=https://localhost:${2:-9443}"; }
+in_bucket() { echo "s3://backups/$1?AWS_ACCESS_KEY_ID=k&AWS_SECRET_ACCESS_KEY=s&AWS_ENDPOINT=https://localhost:9443"; }
 in_directory() { echo "stored/$1"; }
 
 echo 'only a benchmark' >passphrase
@@ -43,27 +48,30 @@ for place in bucket directory; do
   measure_restore "its restore, $place" "$(in_$place single)" "${key[@]}"
 done
 
-"$holdfast" backup $shop INTO "$(in_bucket chain 8443)" "${key[@]}" --start-chain --revision-history >last.log 2>&1
+set_delay 0
+"$holdfast" backup $shop INTO "$(in_bucket chain)" "${key[@]}" --start-chain --revision-history >last.log 2>&1
 append=(--append --revision-history "${key[@]}")
 for hour in $(seq "${4:-86}"); do
   run_sql "UPDATE tasks SET state = 'hour $hour' WHERE id IN (SELECT id FROM tasks TABLESAMPLE BERNOULLI (0.2));
     INSERT INTO setting_$((1 + hour % 120)) (name) VALUES ('hour $hour')"
-  "$holdfast" backup $shop INTO "$(in_bucket chain 8443)" "${append[@]}" >last.log 2>&1
+  "$holdfast" backup $shop INTO "$(in_bucket chain)" "${append[@]}" >last.log 2>&1
 done
 transaction=$(run_sql 'BEGIN; DELETE FROM setting_1 WHERE id = 1; SELECT pg_current_xact_id(); COMMIT')
+set_delay 25
 measure 'incremental, bucket' "$holdfast" backup $shop INTO "$(in_bucket chain)" "${append[@]}"
 drop_slots
-"$holdfast" copy "$(in_bucket chain 8443)" stored/chain "${key[@]}" >last.log 2>&1
+measure 'copy into a directory' "$holdfast" copy "$(in_bucket chain)" stored/chain
 
 commands=('changes' 'plan of an undo' 'small table' 'restore' 'verify' 'copy')
 for place in bucket directory; do
   chain=("$(in_$place chain)" "${key[@]}")
   measure "changes, $place" "$holdfast" changes "${chain[@]}" --largest
-  measure "plan of an undo, $place" "$holdfast" undo "${chain[@]}" --transaction "$transaction" --to $shop --dry-run
+  measure "plan of an undo, $place" "$holdfast" undo "${chain[@]}" --transaction "$transaction" --to $shop
+  run_sql 'CREATE DATABASE copy'
   measure_restore "small table, $place" "${chain[@]}" --table setting_1
   measure_restore "restore, $place" "${chain[@]}"
   measure "verify, $place" "$holdfast" verify "${chain[@]}"
-  measure "copy, $place" "$holdfast" copy "${chain[@]}" "$(in_$place second)"
+  measure "copy, $place" "$holdfast" copy "$(in_$place chain)" "$(in_$place second)"
 done
 
 for command in 'full' 'its restore' "${commands[@]}"; do compare "$command, bucket" "$command, directory"; done

@@ -103,7 +103,9 @@ impl RestoreLayers {
         };
         chain.collected = CollectedCommits::read(log.as_ref(), start, restore.as_of).await?;
         let gaps = match &chain.collected {
-            Some(collected) => chain.list_names(|entry| is_unknown(entry) || !collected.covers(entry)),
+            Some(collected) => {
+                chain.list_names(|entry| is_unknown(entry) || !collected.covers(entry))
+            }
             None if ends_later => chain.list_names(|_| true),
             None => {
                 let message = "the collected log does not reach the restore point";
