@@ -1,4 +1,5 @@
-//! Finds the new tables of a chain with a publication. Until they are published, the log shows nothing of them.
+//! Finds the tables of which a chain's publication has shown nothing for a while: new ones until they are published, and
+//! those that were taken out because they lost their key.
 
 use holdfast_postgres_history::chains::{JoinedHistory, OwnWindow};
 use holdfast_postgres_layer::catalog::RelationStamp;
@@ -10,7 +11,22 @@ use holdfast_types::{Fault, SegmentId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// Returns the tables that some commits may have changed before the publication had them.
+/// A table after the commits.
+struct LaterTable {
+    name: QualifiedName,
+    /// See [`RelationStamp::membership`].
+    membership: Option<Oid>,
+}
+
+/// Removes a table that has been published ever since `then`.
+fn remove_if_published(tables: &mut BTreeMap<Oid, LaterTable>, table: Oid, then: &RelationStamp) {
+    let membership = tables.get(&table).and_then(|later| later.membership);
+    if membership.is_some() && membership == then.membership {
+        tables.remove(&table);
+    }
+}
+
+/// Returns the tables that some commits may have changed while the publication lacked them.
 pub(crate) async fn list_unpublished(
     history: &JoinedHistory<'_>,
     commits: &Range<WalPosition>,
@@ -26,11 +42,9 @@ pub(crate) async fn list_unpublished(
             None => list_tables_of_next_layer(&own),
         };
         for entry in &base.relations {
-            if entry.standing.is_in_log() {
-                tables.remove(&entry.layout.oid);
-            }
+            remove_if_published(&mut tables, entry.layout.oid, &entry.standing);
         }
-        names.extend(tables.into_values());
+        names.extend(tables.into_values().map(|table| table.name));
     }
     Ok(names)
 }
@@ -58,20 +72,25 @@ pub(crate) fn enclose_period(
     positions
 }
 
-fn list_tables_of_next_layer(own: &OwnWindow<'_>) -> BTreeMap<Oid, QualifiedName> {
+fn list_tables_of_next_layer(own: &OwnWindow<'_>) -> BTreeMap<Oid, LaterTable> {
     let next = own.history.catalog(own.window.place + 1);
-    let layouts = next.relations.iter().map(|entry| &entry.layout);
-    layouts
-        .filter(|layout| layout.is_tracked())
-        .map(|layout| (layout.oid, layout.qualified_name()))
+    let stored = next
+        .relations
+        .iter()
+        .filter(|entry| entry.layout.handling.has_rows());
+    stored
+        .map(|entry| {
+            let (name, membership) = (entry.layout.qualified_name(), entry.standing.membership);
+            (entry.layout.oid, LaterTable { name, membership })
+        })
         .collect()
 }
 
-/// Lists the tables after a window's commits, except those that a segment before them shows as published.
+/// Lists the tables after a window's commits, except those that are published since a segment before them.
 async fn list_unpublished_in_log(
     own: &OwnWindow<'_>,
     segments: &[SegmentId],
-) -> Result<BTreeMap<Oid, QualifiedName>, Fault> {
+) -> Result<BTreeMap<Oid, LaterTable>, Fault> {
     let describe = async |place: usize| -> Result<Description, Fault> {
         let Some(segment) = segments.get(place) else {
             return Ok(Description::default());
@@ -87,13 +106,18 @@ async fn list_unpublished_in_log(
         Some(place) => describe(place).await?,
         None => Description::default(),
     };
-    let was_published = |table: &Oid| {
-        let earlier = before.schema.relations.get(table);
-        earlier.is_some_and(|relation| relation.stamp.iter().any(RelationStamp::is_in_log))
-    };
-    let relations = after.schema.relations.iter();
-    Ok(relations
-        .filter(|(table, relation)| relation.stamp.is_some() && !was_published(table))
-        .map(|(table, relation)| (*table, QualifiedName::new(&relation.schema, &relation.name)))
-        .collect())
+    let mut tables = BTreeMap::new();
+    for (table, relation) in &after.schema.relations {
+        if let Some(stamp) = &relation.stamp {
+            let name = QualifiedName::new(&relation.schema, &relation.name);
+            let membership = stamp.membership;
+            tables.insert(*table, LaterTable { name, membership });
+        }
+    }
+    for (table, relation) in &before.schema.relations {
+        if let Some(then) = &relation.stamp {
+            remove_if_published(&mut tables, *table, then);
+        }
+    }
+    Ok(tables)
 }
