@@ -55,3 +55,22 @@ fn the_work_tables_of_a_restore_reach_no_subscriber_and_no_event_trigger() {
     assert_ends(&shop.types(restore), 0, "replication slot search");
     assert_eq!(shop.sql("TABLE coupons; TABLE ddl_log"), "1");
 }
+
+#[test]
+fn a_restore_ends_without_statistics_if_analyze_keeps_ending_its_session() {
+    let shop = ShopServer::new(
+        "CREATE FUNCTION fatal(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN
+            IF current_query() ~ '^ANALYZE' THEN
+                PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(10);
+            END IF;
+            RETURN n;
+        END $$;
+        CREATE TABLE coupons AS SELECT 1 AS id;
+        CREATE INDEX ON coupons (public.fatal(id))",
+    );
+    shop.types("holdfast backup $SERVER/shop INTO ./c")
+        .assert_ok();
+    let restored = shop.types("holdfast restore ./c --to $SERVER/moved");
+    assert_ends(&restored, 0, "not analyzed, because 3 attempts");
+    assert_eq!(shop.server.psql("moved", "TABLE coupons"), "1");
+}

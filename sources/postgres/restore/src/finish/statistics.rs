@@ -20,7 +20,42 @@ use crate::destination::work_database::WorkDatabase;
 /// created.
 const TABLES: &str = include_str!("tables_to_analyze.sql");
 
+/// The number of attempts that may end while they analyse. `ANALYZE` crashes some servers on some tables, and each
+/// further attempt would end all their sessions again.
+const MAX_ATTEMPTS: usize = 3;
+
 impl WorkDatabase {
+    /// Collects statistics, unless an earlier attempt has, or too many have tried.
+    pub(crate) async fn analyze_once(
+        &self,
+        session: &Session,
+        limits: IndexLimits,
+        running_paths: &BTreeMap<(String, String), String>,
+        progress: &dyn RestoreProgress,
+    ) -> Result<(), Fault> {
+        let marks = &self.marks;
+        if !marks
+            .with_prefix(session, "phase/analyze")
+            .await?
+            .is_empty()
+        {
+            return Ok(());
+        }
+        let attempts = marks.with_prefix(session, "phase/statistics ").await?.len();
+        if attempts >= MAX_ATTEMPTS {
+            progress.warning(&format!(
+                "not analyzed, because {attempts} attempts were cut off: see the server's log, and then run ANALYZE"
+            ));
+            return Ok(());
+        }
+        marks
+            .flush(session, &format!("statistics {attempts}"))
+            .await?;
+        self.analyze(session, limits, running_paths, progress)
+            .await?;
+        marks.flush(session, "analyze").await
+    }
+
     /// Collects statistics. Analysing an expression index runs its function under the table's
     /// search path. A failure on one table neither fails the restore nor skips the other tables.
     pub async fn analyze(
