@@ -370,9 +370,18 @@ impl DatabaseRestore {
             self.work_db.leave_timescale_mode(&session).await?;
         }
         self.work_db.fill(plan, views, progress).await?;
-        self.work_db
-            .analyze_once(&session, limits, &plan.running_paths, progress)
+        let analyzed = self
+            .work_db
+            .marks
+            .with_prefix(&session, "phase/analyze")
             .await?;
+        if analyzed.is_empty() {
+            let paths = &plan.running_paths;
+            self.work_db
+                .analyze(&session, limits, paths, progress)
+                .await?;
+            self.work_db.marks.flush(&session, "analyze").await?;
+        }
         if !has_timescale {
             self.work_db.keep_session(session);
         }

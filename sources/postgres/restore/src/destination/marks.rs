@@ -225,6 +225,20 @@ impl Marks {
         )
     }
 
+    /// Removes the marks that begin with `prefix`.
+    pub(crate) async fn remove_with_prefix(
+        &self,
+        session: &Session,
+        prefix: &str,
+    ) -> Result<(), Fault> {
+        let sql = format!(
+            "DELETE FROM {} WHERE pg_catalog.starts_with(mark, {})",
+            self.table(),
+            literal(prefix)
+        );
+        run(session, "cannot end a phase of the restore", &sql).await
+    }
+
     /// Makes the earlier commits of all sessions durable, and this session's later ones.
     ///
     /// # Errors

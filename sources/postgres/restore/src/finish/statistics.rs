@@ -24,41 +24,37 @@ const TABLES: &str = include_str!("tables_to_analyze.sql");
 /// further attempt would end all their sessions again.
 const MAX_ATTEMPTS: usize = 3;
 
+/// The phase that an attempt marks before it begins. Its number follows.
+const ATTEMPT: &str = "statistics ";
+
 impl WorkDatabase {
-    /// Collects statistics, unless an earlier attempt has, or too many have tried.
-    pub(crate) async fn analyze_once(
+    /// Collects statistics, unless too many attempts in a row were cut off.
+    pub async fn analyze(
         &self,
         session: &Session,
         limits: IndexLimits,
         running_paths: &BTreeMap<(String, String), String>,
         progress: &dyn RestoreProgress,
     ) -> Result<(), Fault> {
-        let marks = &self.marks;
-        if !marks
-            .with_prefix(session, "phase/analyze")
-            .await?
-            .is_empty()
-        {
-            return Ok(());
-        }
-        let attempts = marks.with_prefix(session, "phase/statistics ").await?.len();
+        let prefix = format!("phase/{ATTEMPT}");
+        let attempts = self.marks.with_prefix(session, &prefix).await?.len();
         if attempts >= MAX_ATTEMPTS {
             progress.warning(&format!(
                 "not analyzed, because {attempts} attempts were cut off: see the server's log, and then run ANALYZE"
             ));
             return Ok(());
         }
-        marks
-            .flush(session, &format!("statistics {attempts}"))
+        self.marks
+            .flush(session, &format!("{ATTEMPT}{attempts}"))
             .await?;
-        self.analyze(session, limits, running_paths, progress)
+        self.analyze_tables(session, limits, running_paths, progress)
             .await?;
-        marks.flush(session, "analyze").await
+        self.marks.remove_with_prefix(session, &prefix).await
     }
 
-    /// Collects statistics. Analysing an expression index runs its function under the table's
-    /// search path. A failure on one table neither fails the restore nor skips the other tables.
-    pub async fn analyze(
+    /// Analysing an expression index runs its function under the table's search path. A failure on one
+    /// table neither fails the restore nor skips the other tables.
+    async fn analyze_tables(
         &self,
         session: &Session,
         limits: IndexLimits,
