@@ -53,6 +53,14 @@ pub(super) struct Wire {
     is_streaming: bool,
 }
 
+/// Prepares a stream's buffer for a read, and frees what a huge row has left of it.
+fn make_room(input: &mut BytesMut) {
+    input.reserve(STREAM_BUFFER);
+    if input.is_empty() && input.capacity() > LONGEST_MESSAGE {
+        *input = BytesMut::with_capacity(STREAM_BUFFER);
+    }
+}
+
 impl Wire {
     pub(super) async fn open(env: &Env, dsn: &Dsn) -> Result<Self, Fault> {
         let (stream, channel) = open(env, dsn).await?.into_parts();
@@ -103,11 +111,7 @@ impl Wire {
             LONGEST_MESSAGE
         };
         if self.is_streaming {
-            self.input.reserve(STREAM_BUFFER);
-            // A huge row has left its buffer behind.
-            if self.input.is_empty() && self.input.capacity() > LONGEST_MESSAGE {
-                self.input = BytesMut::with_capacity(STREAM_BUFFER);
-            }
+            make_room(&mut self.input);
         }
         if self.input.len() > longest {
             return Err(Fault::internal(
@@ -196,4 +200,18 @@ pub(super) fn malformed(error: &std::io::Error) -> Fault {
 
 fn connection_error(error: &std::io::Error) -> Fault {
     Fault::unavailable(format!("the connection to the server was lost: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_buffer_of_a_huge_row_is_freed_once_the_row_is_read() {
+        let mut input = BytesMut::zeroed(8 * LONGEST_MESSAGE);
+        make_room(&mut input);
+        assert_eq!(input.split().len(), 8 * LONGEST_MESSAGE);
+        make_room(&mut input);
+        assert!(!input.try_reclaim(LONGEST_MESSAGE));
+    }
 }
