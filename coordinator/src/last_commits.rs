@@ -76,8 +76,18 @@ pub(crate) struct LastCommits {
     /// Whether a database that answers has got no complete point. What the log does not cover is then older than on
     /// the server.
     pub(crate) lacks_point: bool,
+    /// Whether a follower has stored nothing, and its server has no later row. It may have a later migration or large
+    /// object.
+    lacks_segment: bool,
     /// Whether any log was seen to grow.
     pub(crate) has_grown: bool,
+}
+
+impl LastCommits {
+    /// Whether a backup may get what the followers have not stored.
+    pub(crate) fn needs_backup(&self) -> bool {
+        self.lacks_point || self.lacks_segment
+    }
 }
 
 /// Has the followers of some chains store the commits so far.
@@ -93,6 +103,7 @@ pub(crate) async fn collect(
         all.lost_servers.extend(outcome.lost_servers);
         all.hindrances.extend(outcome.hindrances);
         all.lacks_point |= outcome.lacks_point;
+        all.lacks_segment |= outcome.lacks_segment;
         all.has_grown |= outcome.has_grown;
     }
     all.lost_servers.dedup();
@@ -140,6 +151,7 @@ async fn collect_chain(
         }
         match decide(&log.name, &state, answer) {
             Decision::GoOn => {}
+            Decision::BackUp => outcome.lacks_segment = true,
             Decision::Refuse(shortfall) => outcome.shortfalls.push(shortfall),
             Decision::Wait(shortfall) => awaited.push((log, shortfall)),
         }
@@ -148,13 +160,17 @@ async fn collect_chain(
         let wait = &wait;
         async move {
             let is_stored = wait.wait_to_the_limit(&mut log).await?;
-            Ok::<_, Fault>(if is_stored { None } else { shortfall })
+            Ok::<_, Fault>((!is_stored).then_some(shortfall))
         }
     });
-    let shortfalls = try_join_all(finishing).await?;
+    for unstored in try_join_all(finishing).await?.into_iter().flatten() {
+        match unstored {
+            Some(shortfall) => outcome.shortfalls.push(shortfall),
+            None => outcome.lacks_segment = true,
+        }
+    }
     outcome.has_grown = wait.has_grown();
     outcome.lacks_point |= wait.lacks_point();
-    outcome.shortfalls.extend(shortfalls.into_iter().flatten());
     if scope.purpose != CommitPurpose::Removal && has_successor(core, chain) {
         outcome.shortfalls.clear();
     }

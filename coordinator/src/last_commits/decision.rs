@@ -34,7 +34,9 @@ pub(super) enum ServerAnswer {
 pub(super) enum Decision {
     /// No further commit can be had, or none is missing.
     GoOn,
-    /// The follower may still deliver. If it does not, the request has this shortfall.
+    /// No row is missing, but only a backup can show what else has changed.
+    BackUp,
+    /// The follower may still deliver. If it does not, the request has this shortfall, or else needs a backup.
     Wait(Option<Shortfall>),
     Refuse(Shortfall),
 }
@@ -58,9 +60,13 @@ pub(super) fn decide(database: &str, follower: &FollowerState, answer: &ServerAn
         }
         ServerAnswer::Remainder(LogRemainder::Unreadable(fault)) => describe_doubt(fault),
         ServerAnswer::Refused(fault) if is_own => describe_doubt(fault),
-        // The server's log does not show a migration or a large object, so a working follower is worth the wait.
-        ServerAnswer::Remainder(LogRemainder::NoCommits) if matches!(follower, Running(_)) => {
-            return Decision::Wait(None);
+        // The server's log does not show a migration or a large object.
+        ServerAnswer::Remainder(LogRemainder::NoCommits) => {
+            return match follower {
+                Running(_) => Decision::Wait(None),
+                Failing(..) | Paused(_) => Decision::BackUp,
+                Missing(_) | Foreign | Stopped => Decision::GoOn,
+            };
         }
         _ => return Decision::GoOn,
     };
@@ -125,7 +131,10 @@ mod tests {
             ),
             (has(LogRemainder::NoHold), "wait wait stop stop go go"),
             (ServerAnswer::Refused(fault()), "wait wait stop stop go go"),
-            (has(LogRemainder::NoCommits), "linger go go go go go"),
+            (
+                has(LogRemainder::NoCommits),
+                "linger backup backup go go go",
+            ),
             (has(LogRemainder::Replaced), "stop stop stop stop go go"),
             (has(LogRemainder::NoDatabase), "go go go go go go"),
             (ServerAnswer::Lost(fault()), "go go go go go go"),
@@ -136,6 +145,7 @@ mod tests {
                     .iter()
                     .map(|follower| match decide("shop", follower, &answer) {
                         Decision::GoOn => "go",
+                        Decision::BackUp => "backup",
                         Decision::Wait(None) => "linger",
                         Decision::Wait(Some(_)) => "wait",
                         Decision::Refuse(_) => "stop",

@@ -1,6 +1,6 @@
 //! Takes an incremental for a request whose follower gives no complete point.
 //!
-//! That happens if the role may not read `pg_largeobject`, for example. A backup has what the log lacks.
+//! That happens if it is paused, or if the role may not read `pg_largeobject`. A backup has what the log lacks.
 
 use holdfast_ledger::{Action, Ledger};
 use holdfast_types::{

@@ -4,7 +4,7 @@ use holdfast_ledger::Ledger;
 use holdfast_proto::v1;
 use holdfast_types::{Fault, ScheduledLayer, Shortfall, SourceName, Target, check_shortfalls};
 
-use super::{CommitPurpose, CommitScope, collect};
+use super::{CommitPurpose, CommitScope, LastCommits, collect};
 use crate::core::Core;
 use crate::followed_chain::FollowedChain;
 
@@ -32,7 +32,7 @@ pub(crate) async fn collect_before_removal(
         .await
     };
     let outcome = Box::pin(collecting).await;
-    let lacks_point = outcome.as_ref().is_ok_and(|outcome| outcome.lacks_point);
+    let needs_backup = outcome.as_ref().is_ok_and(LastCommits::needs_backup);
     let shortfalls = match outcome {
         Ok(mut outcome) => {
             let remedy = format!(
@@ -55,14 +55,14 @@ pub(crate) async fn collect_before_removal(
     })?;
     Ok(core
         .replica
-        .read(|ledger| list_last_backups(ledger, &source, lacks_point, is_removed)))
+        .read(|ledger| list_last_backups(ledger, &source, needs_backup, is_removed)))
 }
 
 /// Lists the schedules of incrementals whose chains have a hold, and no follower that gives a whole state.
 fn list_last_backups(
     ledger: &Ledger,
     source: &SourceName,
-    lacks_point: bool,
+    needs_backup: bool,
     is_removed: impl Fn(&str) -> bool,
 ) -> Vec<u64> {
     let schedules = ledger.schedules().filter(|schedule| {
@@ -78,7 +78,7 @@ fn list_last_backups(
             && schedule.layer == ScheduledLayer::Incremental
             && !schedule.waits_for_full
             && has_hold
-            && (lacks_point || ledger.follower_of(template).is_none())
+            && (needs_backup || ledger.follower_of(template).is_none())
     });
     schedules.map(|schedule| schedule.id.0).collect()
 }

@@ -131,6 +131,13 @@ fn commands_collect_the_commits_from_just_before_them() {
         0,
         "paused",
     );
+    // The server's log shows no row of a migration.
+    shop.sql("ALTER TABLE orders ADD stage text DEFAULT 'migrated'");
+    machine.expect(
+        "holdfast query shop 'SELECT max(stage) FROM orders'",
+        0,
+        "migrated",
+    );
     shop.sql("DELETE FROM orders WHERE id > 3");
     let restore = format!("holdfast restore shop --to {}", shop.server.dsn("stale"));
     for line in [

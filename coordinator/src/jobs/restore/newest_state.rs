@@ -33,7 +33,7 @@ pub(super) async fn find_current_chain(
     if !own.is_empty() {
         let commits = Box::pin(last_commits::collect(core, &own, &scope)).await?;
         // The log may well cover single tables.
-        let needs_backup = commits.lacks_point
+        let needs_backup = commits.needs_backup()
             && commits.shortfalls.is_empty()
             && parsed.state_use == StateUse::Result
             && !matches!(parsed.target, Target::Tables(_));
