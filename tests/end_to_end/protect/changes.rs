@@ -197,17 +197,16 @@ fn the_report_lists_an_export_and_not_the_draft_of_a_mask() {
     let collection = home.path("backups/shop");
     let machine = Machine::new(&home, &collection);
     machine.protect_quickly(&shop.server, "");
-    let count_exports = || {
-        let report = machine.types("holdfast backups report shop");
-        report.assert_ok();
-        report.stdout.matches(" export ").count()
-    };
+    let report = "holdfast backups report shop";
+    let nothing = "no restore, undo or export is recorded";
     let draft =
         "touch mask.toml; holdfast restore shop --new-db-name staging --mask mask.toml --dry-run";
     machine.expect(draft, 4, "add the printed lines");
-    assert_eq!(count_exports(), 0);
+    machine.expect(report, 0, nothing);
     machine
         .types("holdfast export shop --output shop.dump")
         .assert_ok();
-    assert_eq!(count_exports(), 1);
+    let listed = machine.types(report).stdout;
+    assert!(!listed.contains(nothing), "{listed}");
+    assert_eq!(listed.matches(" export ").count(), 1, "{listed}");
 }

@@ -199,7 +199,7 @@ fn the_report_has_the_promise_each_outage_and_each_reader() {
             .stdout
             .contains("no miss is recorded")
     });
-    machine.query_newest("SELECT 1").assert_ok();
+    machine.query_newest("TABLE orders").assert_ok();
     machine
         .types(&format!(
             "USER=ada holdfast restore shop --to {}",
