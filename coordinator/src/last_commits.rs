@@ -84,9 +84,10 @@ pub(crate) struct LastCommits {
 }
 
 impl LastCommits {
-    /// Whether a backup may get what the followers have not stored.
-    pub(crate) fn needs_backup(&self) -> bool {
-        self.lacks_point || self.lacks_segment
+    /// Whether a backup may get more of a target than the followers have stored.
+    pub(crate) fn needs_backup(&self, target: &Target) -> bool {
+        // A log that reaches the present may well cover single tables.
+        self.lacks_segment || self.lacks_point && !matches!(target, Target::Tables(_))
     }
 }
 

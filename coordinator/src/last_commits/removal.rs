@@ -4,7 +4,7 @@ use holdfast_ledger::Ledger;
 use holdfast_proto::v1;
 use holdfast_types::{Fault, ScheduledLayer, Shortfall, SourceName, Target, check_shortfalls};
 
-use super::{CommitPurpose, CommitScope, LastCommits, collect};
+use super::{CommitPurpose, CommitScope, collect};
 use crate::core::Core;
 use crate::followed_chain::FollowedChain;
 
@@ -32,7 +32,9 @@ pub(crate) async fn collect_before_removal(
         .await
     };
     let outcome = Box::pin(collecting).await;
-    let needs_backup = outcome.as_ref().is_ok_and(LastCommits::needs_backup);
+    let needs_backup = outcome
+        .as_ref()
+        .is_ok_and(|outcome| outcome.needs_backup(&Target::Source));
     let shortfalls = match outcome {
         Ok(mut outcome) => {
             let remedy = format!(

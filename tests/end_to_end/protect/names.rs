@@ -124,6 +124,11 @@ fn commands_collect_the_commits_from_just_before_them() {
         machine.types("holdfast point add back").code == 0
     });
 
+    shop.sql("CREATE TABLE coupons (id int PRIMARY KEY); INSERT INTO coupons VALUES (1)");
+    machine.expect("holdfast point add created", 0, "");
+    shop.sql("INSERT INTO coupons VALUES (4711)");
+    machine.expect("holdfast point add written", 0, "");
+
     // The restore runs outside the cluster, which alone knows that its follower is paused.
     let follower = "$(holdfast job list | awk '$2 == \"FOLLOW\" { print $1 }')";
     machine.expect(
@@ -133,11 +138,11 @@ fn commands_collect_the_commits_from_just_before_them() {
     );
     // The server's log shows no row of a migration.
     shop.sql("ALTER TABLE orders ADD stage text DEFAULT 'migrated'");
-    machine.expect(
-        "holdfast query shop 'SELECT max(stage) FROM orders'",
-        0,
-        "migrated",
-    );
+    let migrated = "holdfast query shop --table orders 'SELECT max(stage) FROM orders'";
+    machine.expect(migrated, 0, "migrated");
+    shop.sql("DROP TABLE coupons");
+    let dropped = "holdfast query shop --table coupons 'SELECT max(id) FROM coupons'";
+    machine.expect(dropped, 0, "4711");
     shop.sql("DELETE FROM orders WHERE id > 3");
     let restore = format!("holdfast restore shop --to {}", shop.server.dsn("stale"));
     for line in [

@@ -1,6 +1,6 @@
 //! Finds the chain of a restore, after the server's last commits have reached it.
 
-use holdfast_types::{Fault, Target, Timestamp};
+use holdfast_types::{Fault, Timestamp};
 
 use super::members::chosen_members;
 use super::read_chain::{RestoreChain, find_chain, find_last_backup};
@@ -32,11 +32,9 @@ pub(super) async fn find_current_chain(
     let own = open_own_chains(core, parsed).await?;
     if !own.is_empty() {
         let commits = Box::pin(last_commits::collect(core, &own, &scope)).await?;
-        // The log may well cover single tables.
-        let needs_backup = commits.needs_backup()
+        let needs_backup = commits.needs_backup(&parsed.target)
             && commits.shortfalls.is_empty()
-            && parsed.state_use == StateUse::Result
-            && !matches!(parsed.target, Target::Tables(_));
+            && parsed.state_use == StateUse::Result;
         if needs_backup && back_up_now(core, &parsed.collection.to_string()).await? {
             return Ok((
                 find_last_backup(core, parsed).await?,
