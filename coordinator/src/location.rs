@@ -259,16 +259,21 @@ impl Core {
         self.bounded(what, store.check_mounted()).await
     }
 
-    /// Opens a collection that must exist.
+    /// Opens a collection that must exist. If this cluster has backups in a directory, that is unavailable while its
+    /// disk is away.
     pub(crate) async fn open_existing(
         &self,
         collection: &Collection,
     ) -> Result<CollectionStore, Fault> {
-        let opening =
-            CollectionStore::open_all_existing(&self.stores, collection.location(), &self.env);
-        let store = self
-            .bounded(format!("opening {collection}"), opening)
-            .await?;
+        let (location, address) = (collection.location(), collection.to_string());
+        let opening = async {
+            if location.stores().len() == 1 && self.has_backups_in(&address) {
+                CollectionStore::open_mounted(&self.stores, location, &self.env, None).await
+            } else {
+                CollectionStore::open_all_existing(&self.stores, location, &self.env).await
+            }
+        };
+        let store = self.bounded(format!("opening {address}"), opening).await?;
         Ok(store.with_connections(&collection.connections))
     }
 }

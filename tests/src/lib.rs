@@ -33,5 +33,6 @@ pub use servers::{
 pub use shop_server::{SMALL, ShopServer};
 pub use small_disk::SmallDisk;
 pub use waiting::{
-    STEP_TIMEOUT, eventually, wait_for_replay, wait_for_sql, wait_until, within, within_explained,
+    STEP_TIMEOUT, eventually, wait_explained, wait_for_replay, wait_for_sql, wait_until, within,
+    within_explained,
 };

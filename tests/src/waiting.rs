@@ -54,10 +54,22 @@ where
 /// Blocks the thread until a condition holds.
 #[track_caller]
 pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + STEP_TIMEOUT;
-    while !holds() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        std::thread::sleep(PAUSE);
+    wait_explained(what, || holds().then_some(()).ok_or_else(String::new));
+}
+
+/// Blocks the thread until an attempt succeeds. The panic shows the last reason.
+#[track_caller]
+pub fn wait_explained<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    let start = Instant::now();
+    loop {
+        let reason = match attempt() {
+            Ok(answer) => return answer,
+            Err(reason) => reason,
+        };
+        let waited = start.elapsed();
+        assert!(waited < STEP_TIMEOUT, "not in time: {what}\n{reason}");
+        // An attempt is often a whole command, which takes the cores from what it waits for.
+        std::thread::sleep((waited / 10).clamp(PAUSE, 10 * PAUSE));
     }
 }
 

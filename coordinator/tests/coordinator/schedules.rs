@@ -336,6 +336,15 @@ fn a_schedule_says_why_its_run_cannot_be_submitted() {
             schedule.waiting,
             "it needs no attention before it is overdue"
         );
+        // An expiry that took the collection for a missing one would fail for good, and hide that cause.
+        let expiry = v1::ExpireBackupsRequest {
+            collection: format!("file://{}", mount.display()),
+            keep_fulls: 1,
+            ..v1::ExpireBackupsRequest::default()
+        };
+        let fault = scene.api.expire_backups(expiry).await;
+        let fault = fault.expect_err("the disk is away");
+        assert!(fault.is_retryable(), "{fault:?}");
         scene.handle.shutdown().await;
     });
 }

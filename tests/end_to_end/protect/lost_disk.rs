@@ -21,10 +21,8 @@ fn protect_and_unmount(home: &TestDirectory, machine: &Machine<'_>, shop: &ShopS
     machine.types("holdfast point add before").assert_ok();
     swap_disk(home);
     shop.sql("INSERT INTO orders VALUES (1); INSERT INTO audit VALUES ('ordered')");
-    wait_until("the disk is missed", || {
-        let health = machine.types("holdfast health");
-        health.code != 0 && health.stdout.contains("is its disk mounted?")
-    });
+    let health = machine.wait_for_text("holdfast health", "is its disk mounted?");
+    assert_ne!(health.code, 0, "{health:?}");
 }
 
 #[test]
@@ -43,10 +41,7 @@ fn no_backup_goes_to_an_empty_mount_point_and_no_commit_is_lost() {
     machine
         .types(&format!("holdfast schedule run {full}"))
         .assert_ok();
-    wait_until("the schedule waits for the disk", || {
-        let schedules = machine.types("holdfast schedule list --json").stdout;
-        schedules.contains("is its disk mounted?")
-    });
+    machine.wait_for_text("holdfast schedule list --json", "is its disk mounted?");
     // A write that met the unmount leaves these directories.
     machine.types("mkdir -p $C/metadata").assert_ok();
     for source in ["shop", &shop.server.dsn("shop")] {

@@ -2,7 +2,7 @@
 
 use holdfast_postgres_testing::Server;
 use holdfast_test_ports::free_port;
-use holdfast_tests::{Output, TestDirectory, type_line, wait_until};
+use holdfast_tests::{Output, TestDirectory, type_line, wait_explained, wait_until};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -54,6 +54,15 @@ impl<'a> Machine<'a> {
             output.code == code && has_text,
             "{line}: {text}: {output:?}"
         );
+    }
+
+    /// Repeats a line until it prints a text.
+    #[track_caller]
+    pub(crate) fn wait_for_text(&self, line: &str, text: &str) -> Output {
+        wait_explained(text, || match self.types(line) {
+            output if output.stdout.contains(text) => Ok(output),
+            output => Err(format!("{output:?}")),
+        })
     }
 
     pub(crate) fn protect(&self, server: &Server, options: &str) -> String {
