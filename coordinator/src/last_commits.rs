@@ -17,7 +17,7 @@ use holdfast_types::{
     Target, Timestamp, name_server,
 };
 
-use self::decision::{Decision, ServerAnswer, decide};
+use self::decision::{Decision, Lack, ServerAnswer, decide};
 use self::waiting::LogWait;
 use crate::changes::Continuation;
 use crate::core::Core;
@@ -79,11 +79,29 @@ pub(crate) struct LastCommits {
     /// Whether a follower has stored nothing, and its server has no later row. It may have a later migration or large
     /// object.
     lacks_segment: bool,
+    /// One for each database whose server has shown such a change. A backup removes them.
+    without_backup: Vec<Shortfall>,
     /// Whether any log was seen to grow.
     pub(crate) has_grown: bool,
 }
 
 impl LastCommits {
+    fn add(&mut self, lack: Lack) {
+        match lack {
+            Lack::Rows(shortfall) => self.shortfalls.push(shortfall),
+            Lack::Backup(shortfall) => {
+                self.lacks_segment = true;
+                self.without_backup.extend(shortfall);
+            }
+        }
+    }
+
+    /// Returns the outcome for a request that has got no backup.
+    pub(crate) fn without_backup(mut self) -> Self {
+        self.shortfalls.append(&mut self.without_backup);
+        self
+    }
+
     /// Whether a backup may get more of a target than the followers have stored.
     pub(crate) fn needs_backup(&self, target: &Target) -> bool {
         // A log that reaches the present may well cover single tables.
@@ -105,6 +123,7 @@ pub(crate) async fn collect(
         all.hindrances.extend(outcome.hindrances);
         all.lacks_point |= outcome.lacks_point;
         all.lacks_segment |= outcome.lacks_segment;
+        all.without_backup.extend(outcome.without_backup);
         all.has_grown |= outcome.has_grown;
     }
     all.lost_servers.dedup();
@@ -152,28 +171,25 @@ async fn collect_chain(
         }
         match decide(&log.name, &state, answer) {
             Decision::GoOn => {}
-            Decision::BackUp => outcome.lacks_segment = true,
-            Decision::Refuse(shortfall) => outcome.shortfalls.push(shortfall),
-            Decision::Wait(shortfall) => awaited.push((log, shortfall)),
+            Decision::End(lack) => outcome.add(lack),
+            Decision::Wait(lack) => awaited.push((log, lack)),
         }
     }
-    let finishing = awaited.into_iter().map(|(mut log, shortfall)| {
+    let finishing = awaited.into_iter().map(|(mut log, lack)| {
         let wait = &wait;
         async move {
             let is_stored = wait.wait_to_the_limit(&mut log).await?;
-            Ok::<_, Fault>((!is_stored).then_some(shortfall))
+            Ok::<_, Fault>((!is_stored).then_some(lack))
         }
     });
-    for unstored in try_join_all(finishing).await?.into_iter().flatten() {
-        match unstored {
-            Some(shortfall) => outcome.shortfalls.push(shortfall),
-            None => outcome.lacks_segment = true,
-        }
+    for lack in try_join_all(finishing).await?.into_iter().flatten() {
+        outcome.add(lack);
     }
     outcome.has_grown = wait.has_grown();
     outcome.lacks_point |= wait.lacks_point();
     if scope.purpose != CommitPurpose::Removal && has_successor(core, chain) {
         outcome.shortfalls.clear();
+        outcome.without_backup.clear();
     }
     Ok(outcome)
 }

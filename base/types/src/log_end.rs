@@ -17,6 +17,22 @@ pub struct LogEnd {
     pub position: u64,
     /// The tables that matter, as `schema.table`, `schema.*` or `*`. Empty: all.
     pub tables: Vec<String>,
+    /// The snapshot under which the log's last segment describes the database. Empty: there is none.
+    #[serde(default)]
+    pub snapshot: String,
+}
+
+impl LogEnd {
+    /// Takes the snapshot from a segment's details. The rest may have values of rows, and is not sent around.
+    #[must_use]
+    pub fn read_snapshot(details: &[u8]) -> String {
+        #[derive(Deserialize)]
+        struct Details {
+            snapshot: String,
+        }
+        let details = serde_json::from_slice::<Details>(details);
+        details.map(|details| details.snapshot).unwrap_or_default()
+    }
 }
 
 /// What a server has after a [`LogEnd`].
@@ -30,6 +46,8 @@ pub enum LogRemainder {
     NoHold,
     /// No later commit has changed a row of the tables.
     NoCommits,
+    /// No later commit has changed such a row, but one has written a definition or created a large object.
+    Definitions,
     /// A later commit has changed such a row.
     Commits,
     /// The database and a hold are there, but the log cannot be read.

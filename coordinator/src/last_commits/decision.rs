@@ -34,11 +34,18 @@ pub(super) enum ServerAnswer {
 pub(super) enum Decision {
     /// No further commit can be had, or none is missing.
     GoOn,
-    /// No row is missing, but only a backup can show what else has changed.
-    BackUp,
-    /// The follower may still deliver. If it does not, the request has this shortfall, or else needs a backup.
-    Wait(Option<Shortfall>),
-    Refuse(Shortfall),
+    /// The follower may still deliver. If it does not, this is the lack.
+    Wait(Lack),
+    End(Lack),
+}
+
+/// What a log lacks that has not reached the present.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Lack {
+    Rows(Shortfall),
+    /// No row is missing, but only a backup can show what else has changed. If the server has shown a later
+    /// definition, a request without that backup has the shortfall.
+    Backup(Option<Shortfall>),
 }
 
 pub(super) fn decide(database: &str, follower: &FollowerState, answer: &ServerAnswer) -> Decision {
@@ -46,25 +53,28 @@ pub(super) fn decide(database: &str, follower: &FollowerState, answer: &ServerAn
     let is_own = !matches!(follower, Foreign | Stopped);
     let lack = match answer {
         ServerAnswer::Remainder(LogRemainder::Replaced) if is_own => {
-            return Decision::Refuse(Shortfall::new(
+            return Decision::End(Lack::Rows(Shortfall::new(
                 Shortfall::LAST_COMMITS,
                 format!("database {database} was replaced by one that no backup has yet"),
                 "name a time to get the former database, or take a backup with `holdfast schedule run`",
-            ));
+            )));
         }
         ServerAnswer::Remainder(LogRemainder::Commits) => {
             "has commits that the collection lacks".to_owned()
+        }
+        ServerAnswer::Remainder(LogRemainder::Definitions) => {
+            "has a migration or a large object that the collection lacks".to_owned()
         }
         ServerAnswer::Remainder(LogRemainder::NoHold) if is_own => {
             "has no replication slot any more, so the collection lacks its last commits".to_owned()
         }
         ServerAnswer::Remainder(LogRemainder::Unreadable(fault)) => describe_doubt(fault),
         ServerAnswer::Refused(fault) if is_own => describe_doubt(fault),
-        // The server's log does not show a migration or a large object.
+        // The server does not show what was dropped, nor a write to a large object.
         ServerAnswer::Remainder(LogRemainder::NoCommits) => {
             return match follower {
-                Running(_) => Decision::Wait(None),
-                Failing(..) | Paused(_) => Decision::BackUp,
+                Running(_) => Decision::Wait(Lack::Backup(None)),
+                Failing(..) | Paused(_) => Decision::End(Lack::Backup(None)),
                 Missing(_) | Foreign | Stopped => Decision::GoOn,
             };
         }
@@ -94,9 +104,12 @@ pub(super) fn decide(database: &str, follower: &FollowerState, answer: &ServerAn
     };
     let what = format!("database {database} still answers, and {lack}; {cause}");
     let shortfall = Shortfall::new(Shortfall::LAST_COMMITS, what, remedy);
-    match follower {
-        Running(_) | Failing(..) | Foreign => Decision::Wait(Some(shortfall)),
-        Paused(_) | Missing(_) | Stopped => Decision::Refuse(shortfall),
+    let has_all_rows = *answer == ServerAnswer::Remainder(LogRemainder::Definitions);
+    match (follower, has_all_rows) {
+        (Running(_) | Foreign, true) => Decision::Wait(Lack::Backup(Some(shortfall))),
+        (_, true) => Decision::End(Lack::Backup(Some(shortfall))),
+        (Running(_) | Failing(..) | Foreign, false) => Decision::Wait(Lack::Rows(shortfall)),
+        (Paused(_) | Missing(_) | Stopped, false) => Decision::End(Lack::Rows(shortfall)),
     }
 }
 
@@ -135,6 +148,10 @@ mod tests {
                 has(LogRemainder::NoCommits),
                 "linger backup backup go go go",
             ),
+            (
+                has(LogRemainder::Definitions),
+                "linger! backup! backup! backup! linger! backup!",
+            ),
             (has(LogRemainder::Replaced), "stop stop stop stop go go"),
             (has(LogRemainder::NoDatabase), "go go go go go go"),
             (ServerAnswer::Lost(fault()), "go go go go go go"),
@@ -145,10 +162,12 @@ mod tests {
                     .iter()
                     .map(|follower| match decide("shop", follower, &answer) {
                         Decision::GoOn => "go",
-                        Decision::BackUp => "backup",
-                        Decision::Wait(None) => "linger",
-                        Decision::Wait(Some(_)) => "wait",
-                        Decision::Refuse(_) => "stop",
+                        Decision::End(Lack::Backup(None)) => "backup",
+                        Decision::End(Lack::Backup(Some(_))) => "backup!",
+                        Decision::Wait(Lack::Backup(None)) => "linger",
+                        Decision::Wait(Lack::Backup(Some(_))) => "linger!",
+                        Decision::Wait(Lack::Rows(_)) => "wait",
+                        Decision::End(Lack::Rows(_)) => "stop",
                     });
             assert_eq!(
                 decisions.collect::<Vec<_>>().join(" "),

@@ -116,12 +116,14 @@ fn describe_end(layer: &Manifest, target: &Target, log: &WatchedLog) -> LogEnd {
         Target::Source | Target::Databases(_) => &[],
     };
     let tables = tables.iter().filter(|name| name.database == log.name);
+    let last = log.last.as_ref().filter(|last| last.id.end == log.end());
     LogEnd {
         database: log.database,
         name: log.name.clone(),
         system_id: summary.and_then(|summary| Some(summary.server?.0)),
         position: log.end(),
         tables: tables.map(|name| name.table.clone()).collect(),
+        snapshot: last.map_or_else(String::new, |last| LogEnd::read_snapshot(&last.details)),
     }
 }
 

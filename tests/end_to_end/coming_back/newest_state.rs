@@ -27,15 +27,27 @@ async fn without_a_cluster_the_last_commits_are_collected_or_the_restore_is_refu
 
     // A follower that has died with all commits stored stops nothing.
     follower.kill();
+    shop.sql(
+        "ANALYZE; CREATE TEMPORARY TABLE passing (); ALTER DATABASE shop SET work_mem = '5MB'",
+    );
     assert_ends(
         &shop.types("holdfast restore ./c --to $SERVER/whole"),
         0,
         "201 rows",
     );
 
+    // The server's log has no line for these.
+    let restore = "holdfast restore ./c --to $SERVER/copy";
+    for change in [
+        "SELECT lo_create(7000)",
+        "SELECT lo_unlink(7000); CREATE INDEX ON orders (id)",
+    ] {
+        shop.sql(change);
+        assert_ends(&shop.types(restore), 4, "a migration or a large object");
+    }
+
     shop.sql(MORE_ORDERS);
     shop.sql("DROP TABLE notes");
-    let restore = "holdfast restore ./c --to $SERVER/copy";
     assert_ends(&shop.types(restore), 4, "--accept last-commits");
     assert_eq!(databases(), "");
     assert_ends(

@@ -41,6 +41,11 @@ pub(super) async fn find_current_chain(
                 LastCommits::default(),
             ));
         }
+        // A dry run takes no backup, but its restore will.
+        let commits = match scope.purpose {
+            CommitPurpose::DryRun => commits,
+            _ => commits.without_backup(),
+        };
         return Ok((find_chain(core, parsed, now).await?, commits));
     }
     let found = find_chain(core, parsed, now).await?;
@@ -48,6 +53,7 @@ pub(super) async fn find_current_chain(
         return Ok((found, LastCommits::default()));
     };
     let commits = Box::pin(last_commits::collect(core, &[chain], &scope)).await?;
+    let commits = commits.without_backup();
     if commits.has_grown {
         return Ok((find_chain(core, parsed, now).await?, commits));
     }

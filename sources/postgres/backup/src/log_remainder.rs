@@ -2,7 +2,9 @@
 
 use holdfast_postgres_layer::catalog::split_relation_id;
 use holdfast_postgres_log::hold;
+use holdfast_postgres_log::visibility::{SnapshotIds, is_recent_condition, low_bits};
 use holdfast_postgres_restore::for_standby::STANDBY_COMMENT;
+use holdfast_postgres_schema::definition_marks::read_writers;
 use holdfast_postgres_server::layout::WalPosition;
 use holdfast_postgres_server::plugin::Plugin;
 use holdfast_postgres_server::session::Session;
@@ -77,12 +79,19 @@ async fn find_remainder(
     let Some(plugin) = plugin else {
         return Ok(LogRemainder::NoHold);
     };
-    let reading = has_changes(member, row.get("name"), row.get("slot"), plugin, end);
-    Ok(match reading.await {
-        Ok(true) => LogRemainder::Commits,
-        Ok(false) => LogRemainder::NoCommits,
-        Err(fault) => LogRemainder::Unreadable(fault),
-    })
+    let reading = async {
+        let session = member.control(row.get("name")).await?;
+        Ok(
+            if has_changes(&session, row.get("slot"), plugin, end).await? {
+                LogRemainder::Commits
+            } else if has_new_definitions(&session, end).await? {
+                LogRemainder::Definitions
+            } else {
+                LogRemainder::NoCommits
+            },
+        )
+    };
+    Ok(reading.await.unwrap_or_else(LogRemainder::Unreadable))
 }
 
 /// A database that cannot be entered serves no application of this role.
@@ -98,15 +107,13 @@ async fn has_tables(member: &PostgresMember, database: &str) -> bool {
 }
 
 async fn has_changes(
-    member: &PostgresMember,
-    database: &str,
+    session: &Session,
     slot: &str,
     plugin: Plugin,
     end: &LogEnd,
 ) -> Result<bool, Fault> {
-    let session = member.control(database).await?;
     let copy: String = session.query_one(COPY_SLOT, &[&slot]).await?.get(0);
-    hold::advance(&session, &copy, WalPosition(end.position)).await?;
+    hold::advance(session, &copy, WalPosition(end.position)).await?;
     let answer = if plugin.needs_publication() {
         // The slot has the publication's name, followed by the database's OID.
         let publication = slot.rsplit_once('_').map_or(slot, |(name, _)| name);
@@ -118,6 +125,26 @@ async fn has_changes(
             .query_one(HAS_PRINTED_CHANGES, &[&copy, &MAX_LINES, &end.tables])
             .await?
     };
-    hold::drop_slot(&session, &copy).await?;
+    hold::drop_slot(session, &copy).await?;
     Ok(answer.get(0))
+}
+
+/// The log has no line for a definition or a large object, but their rows name the transaction that wrote them.
+/// Single tables need neither, because their rows are complete.
+async fn has_new_definitions(session: &Session, end: &LogEnd) -> Result<bool, Fault> {
+    if end.snapshot.is_empty() || !end.tables.is_empty() {
+        return Ok(false);
+    }
+    let snapshot: SnapshotIds = end.snapshot.parse()?;
+    let mut objects = read_writers(session, low_bits(snapshot.xmin)).await?;
+    // Its settings are how people close a database that they are leaving.
+    objects.retain(|key, _| !key.is_database());
+    let of_large_objects = format!(
+        "SELECT DISTINCT xmin::text::int8 FROM pg_catalog.pg_largeobject_metadata WHERE {}",
+        is_recent_condition(snapshot.xmin)
+    );
+    let rows = session.query(&of_large_objects, &[]).await?;
+    let of_rows = rows.iter().map(|row| row.get::<_, i64>(0).cast_unsigned());
+    let mut writers = objects.into_values().flatten().chain(of_rows.map(low_bits));
+    Ok(writers.any(|writer| !snapshot.sees(writer)))
 }

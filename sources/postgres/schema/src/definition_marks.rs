@@ -49,6 +49,12 @@ impl ObjectKey {
         Some((Oid(catalog.parse().ok()?), Oid(row.parse().ok()?)))
     }
 
+    /// Returns whether it stands for the database's own settings and comment.
+    #[must_use]
+    pub fn is_database(&self) -> bool {
+        self.0.starts_with("1262.")
+    }
+
     /// Describes an object that pg_dump does not name.
     #[must_use]
     pub fn describe(&self) -> &'static str {

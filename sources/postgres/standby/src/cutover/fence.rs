@@ -26,8 +26,6 @@ const POLITE_ATTEMPTS: usize = 20;
 /// How long the fence of a frozen process outlasts the longest pause.
 const GRACE: Duration = Duration::from_secs(15);
 
-const PG_DATABASE: Oid = Oid(1262);
-
 const TABLES: &str = include_str!("fence_tables.sql");
 
 const LARGE_OBJECTS: &str = "SELECT concat(oid, ' ', xmin) FROM pg_largeobject_metadata";
@@ -153,10 +151,7 @@ impl UnlockedObjects {
     async fn read(session: &Session, watched: &[Table]) -> Result<Self, Fault> {
         let mut definitions = definition_marks::read(session).await?;
         // Closing the database changes this.
-        definitions.retain(|key, _| {
-            key.parts()
-                .is_none_or(|(catalog, _)| catalog != PG_DATABASE)
-        });
+        definitions.retain(|key, _| !key.is_database());
         let queries = watched.iter().map(|table| {
             format!(
                 "SELECT sum(hashtextextended(concat(ctid, xmin), 0)) FROM ONLY {};",
