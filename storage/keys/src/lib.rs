@@ -17,6 +17,7 @@
 
 mod kms;
 mod passphrase;
+mod recent_keys;
 mod ring;
 mod service;
 mod spellings;

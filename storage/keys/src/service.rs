@@ -10,6 +10,7 @@ use zeroize::Zeroizing;
 
 use crate::kms::{KmsEnvironment, KmsUri, UnwrapOutcome};
 use crate::passphrase;
+use crate::recent_keys::RecentKeys;
 use crate::ring::KeyRing;
 use crate::spellings::{normalised, spellings};
 
@@ -24,6 +25,7 @@ pub struct KeyService {
     env: Env,
     environment: KmsEnvironment,
     deriving: Semaphore,
+    opened: RecentKeys,
 }
 
 impl fmt::Debug for KeyService {
@@ -51,6 +53,7 @@ impl KeyService {
             env,
             environment,
             deriving: Semaphore::new(DERIVED_AT_ONCE),
+            opened: RecentKeys::default(),
         }
     }
 
@@ -244,12 +247,17 @@ impl KeyService {
             ))
             .hint(format!("the chain can be opened with {}", openers(info))));
         }
+        let now = self.env.clock.monotonic();
+        let mut recent = wraps.iter();
+        if let Some(key) = recent.find_map(|wrap| self.opened.find(passphrase, wrap, now)) {
+            return Ok(Some(key));
+        }
         for spelling in spellings(passphrase) {
-            for wrap in wraps.clone() {
-                let spelling = spelling.clone();
-                let id = info.key;
-                let work = move || passphrase::unwrap(&spelling, &wrap, id);
+            for wrap in &wraps {
+                let (spelling, own, id) = (spelling.clone(), wrap.clone(), info.key);
+                let work = move || passphrase::unwrap(&spelling, &own, id);
                 if let Some(key) = self.derive(work).await? {
+                    self.opened.keep(passphrase, wrap, key.clone(), now);
                     return Ok(Some(key));
                 }
             }
