@@ -73,7 +73,7 @@ pub(crate) async fn list_changes(
     let mut found: Vec<(MemberName, ListedTransaction)> = Vec::new();
     let mut notes = Vec::new();
     let mut kept_until = None;
-    while let Some(mut members) = search.next_chain().await? {
+    while let Some(mut members) = search.next_chains().await? {
         if !filter.rows.condition.is_empty() {
             for member in &mut members {
                 let connected = member.connect_to(core, &request.source, call::check_restore_into);
@@ -81,15 +81,15 @@ pub(crate) async fn list_changes(
             }
         }
         let query = ChangeQuery::List(filter.clone());
-        let lists = match search.ask_all::<ChangeList>(members, &query).await {
-            // A schedule has replaced the damaged chain, and the newer ones have answered.
-            Err(fault) if fault.code == ErrorCode::Corrupted && kept_until.is_some() => {
-                notes.push(format!("an older chain is not read: {}", fault.message));
-                continue;
-            }
-            lists => lists?,
-        };
-        for (member, list) in lists {
+        for answer in search.ask_each::<ChangeList>(members, &query).await {
+            let (member, list) = match answer {
+                // A schedule has replaced the damaged chain, and the newer ones have answered.
+                Err(fault) if fault.code == ErrorCode::Corrupted && kept_until.is_some() => {
+                    notes.push(format!("an older chain is not read: {}", fault.message));
+                    continue;
+                }
+                answer => answer?,
+            };
             for (sum, bucket) in buckets.iter_mut().zip(list.buckets) {
                 sum.rows.add(bucket.rows);
                 sum.schema_changes += bucket.schema_changes;

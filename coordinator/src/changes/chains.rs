@@ -1,8 +1,9 @@
 //! Opens the chains that may have the changes of a period, and asks workers about them.
 
+use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_collection::{ChainSelection, ChainSummary, CollectionStore, Freshness};
-use holdfast_format::ManifestMember;
+use holdfast_format::{Chain, ManifestMember};
 use holdfast_proto::{ChangeOrder, ChangeQuery, WorkerRequest, to_json};
 use holdfast_types::{
     Digest, Fault, JobSpec, Locality, MemberName, Resolved, RestoreJob, RestoreMember, RestoreSpec,
@@ -13,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::request::ChangeRequest;
 use crate::core::Core;
+use crate::encryption::OpenChain;
 use crate::stored_location::for_worker;
 use crate::submit::{catch_up, identify};
 use crate::worker_requests::member_checks::no_leader;
@@ -21,7 +23,7 @@ use crate::worker_requests::{ask_until_answered, unconnected_member};
 /// The number of the newest chains that are searched.
 const MAX_CHAINS: usize = 1000;
 
-/// The number of members that are asked at once.
+/// The number of chains that are opened, or of members that are asked, at once.
 const AT_ONCE: usize = 8;
 
 /// One member of one chain.
@@ -142,29 +144,60 @@ impl<'a> ChainSearch<'a> {
 
     /// Returns the requested members of the next chain.
     pub(crate) async fn next_chain(&mut self) -> Result<Option<Vec<ChainMember>>, Fault> {
-        while let Some(chain) = self.remaining.pop() {
-            let what = format!("listing the collected log in {}", self.request.collection);
-            let since = self.request.scope.since;
-            if self.has_opened
-                && !self.needs_earlier
-                && chain.end.wall < since
-                && self
-                    .core
-                    .bounded(what, self.store.log_until(&chain.full))
-                    .await?
-                    < Some(since)
-            {
-                continue;
-            }
-            match Box::pin(self.open(&chain)).await {
-                Ok(members) => return Ok(Some(members)),
-                Err(fault) if fault.is_retryable() => return Err(fault),
-                Err(fault) => self
-                    .failures
-                    .push(fault.context(format_args!("chain {}", chain.full))),
+        self.open_next(1).await
+    }
+
+    /// Like [`Self::next_chain`], for several chains at once.
+    pub(crate) async fn next_chains(&mut self) -> Result<Option<Vec<ChainMember>>, Fault> {
+        self.open_next(AT_ONCE).await
+    }
+
+    async fn open_next(&mut self, count: usize) -> Result<Option<Vec<ChainMember>>, Fault> {
+        let mut found: Option<Vec<_>> = None;
+        while found.is_none() && !self.remaining.is_empty() {
+            // The newest chain is wanted even if it has ended before the period.
+            let count = if self.has_opened { count } else { 1 };
+            let wanted = self.take_wanted(count).await?;
+            let loading = wanted.iter().map(|chain| Box::pin(self.load(chain)));
+            for (chain, loaded) in wanted.iter().zip(join_all(loading).await) {
+                match loaded.and_then(|loaded| self.list_members(chain, &loaded)) {
+                    Ok(members) => found.get_or_insert_default().extend(members),
+                    Err(fault) if fault.is_retryable() => return Err(fault),
+                    Err(fault) => self
+                        .failures
+                        .push(fault.context(format_args!("chain {}", chain.full))),
+                }
             }
         }
-        Ok(None)
+        Ok(found)
+    }
+
+    /// Takes up to `count` of the remaining chains, and passes over those that have ended before the period.
+    async fn take_wanted(&mut self, count: usize) -> Result<Vec<ChainSummary>, Fault> {
+        let mut wanted = Vec::new();
+        let mut rest = self.remaining.len();
+        let newest_first = self.remaining.iter().rev();
+        let checks: Vec<_> = newest_first.map(|chain| self.is_wanted(chain)).collect();
+        let mut answers = stream::iter(checks).buffered(AT_ONCE);
+        while wanted.len() < count
+            && let Some(is_wanted) = answers.try_next().await?
+        {
+            rest -= 1;
+            wanted.extend(is_wanted.then(|| self.remaining[rest].clone()));
+        }
+        drop(answers);
+        self.remaining.truncate(rest);
+        Ok(wanted)
+    }
+
+    async fn is_wanted(&self, chain: &ChainSummary) -> Result<bool, Fault> {
+        let since = self.request.scope.since;
+        if !self.has_opened || self.needs_earlier || chain.end.wall >= since {
+            return Ok(true);
+        }
+        let what = format!("listing the collected log in {}", self.request.collection);
+        let listing = Box::pin(self.store.log_until(&chain.full));
+        Ok(self.core.bounded(what, listing).await? >= Some(since))
     }
 
     /// Returns the same member in up to `count` later chains, oldest first. Leaves out chains that
@@ -208,6 +241,11 @@ impl<'a> ChainSearch<'a> {
     }
 
     async fn open(&mut self, summary: &ChainSummary) -> Result<Vec<ChainMember>, Fault> {
+        let loaded = self.load(summary).await?;
+        self.list_members(summary, &loaded)
+    }
+
+    async fn load(&self, summary: &ChainSummary) -> Result<(OpenChain, Chain), Fault> {
         let core = self.core;
         let request = self.request;
         let open = request
@@ -221,6 +259,15 @@ impl<'a> ChainSearch<'a> {
         let chain = core
             .bounded("reading the manifests", open.store.load_chosen(&chosen))
             .await?;
+        Ok((open, chain))
+    }
+
+    fn list_members(
+        &mut self,
+        summary: &ChainSummary,
+        (open, chain): &(OpenChain, Chain),
+    ) -> Result<Vec<ChainMember>, Fault> {
+        let (core, request) = (self.core, self.request);
         let newest = &chain
             .last()
             .ok_or_else(|| Fault::not_found("it has no layer"))?
@@ -399,11 +446,20 @@ impl<'a> ChainSearch<'a> {
         members: Vec<ChainMember>,
         query: &ChangeQuery,
     ) -> Result<Vec<(ChainMember, T)>, Fault> {
+        self.ask_each(members, query).await.into_iter().collect()
+    }
+
+    /// Like [`Self::ask_all`], with an outcome for each member.
+    pub(crate) async fn ask_each<T: DeserializeOwned>(
+        &self,
+        members: Vec<ChainMember>,
+        query: &ChangeQuery,
+    ) -> Vec<Result<(ChainMember, T), Fault>> {
         let asking = stream::iter(members).map(|member| async move {
             self.ask(&member, query)
                 .await
                 .map(|answer| (member, answer))
         });
-        asking.buffered(AT_ONCE).try_collect().await
+        asking.buffered(AT_ONCE).collect().await
     }
 }

@@ -1,7 +1,7 @@
 //! Keeps the small objects that a process has read from buckets, where each request costs a round trip.
 //!
 //! An object never changes, so a kept one is right. But it may have been lost since, so a handle only uses the cache if
-//! it [asks for it](CollectionStore::with_cache). Listings are never kept.
+//! it [asks for it](CollectionStore::with_cache). A listing is kept only where it merely saves requests.
 //!
 //! Two readers that miss at the same time both fetch. If one waited for the other, it could wait for a stream that nobody
 //! polls.
@@ -132,12 +132,32 @@ impl CollectionStore {
         range: Option<&Range<u64>>,
         fetch: impl Future<Output = Result<Bytes, Fault>>,
     ) -> Result<Bytes, Fault> {
-        let Some(view) = self.cache().filter(|_| self.is_cached() && is_content(at)) else {
+        if !is_content(at) {
+            return fetch.await;
+        }
+        self.recall(format!("{at}\n{range:?}"), fetch).await
+    }
+
+    /// Returns a directory's listing from the cache, or else from `list`.
+    pub(crate) async fn kept_listing_or(
+        &self,
+        directory: &Path,
+        list: impl Future<Output = Result<Bytes, Fault>>,
+    ) -> Result<Bytes, Fault> {
+        self.recall(directory.to_string(), list).await
+    }
+
+    async fn recall(
+        &self,
+        name: String,
+        fetch: impl Future<Output = Result<Bytes, Fault>>,
+    ) -> Result<Bytes, Fault> {
+        let Some(view) = self.cache().filter(|_| self.is_cached()) else {
             return fetch.await;
         };
         // The URI has the credentials, so nobody gets what only others could read.
         let uri = self.store_uri().expose();
-        let key = Digest::of(format!("{uri}\n{at}\n{range:?}").as_bytes());
+        let key = Digest::of(format!("{uri}\n{name}").as_bytes());
         let entries = &view.cache.entries;
         if let Some(kept) = entries.get(&key).filter(|kept| kept.asked_at >= view.since) {
             return Ok(kept.bytes);

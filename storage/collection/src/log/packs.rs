@@ -143,16 +143,37 @@ impl DatabaseLog {
     /// Lists the objects of an hour, of all timelines.
     pub(crate) async fn list_hour(&self, hour: &str) -> Result<HourObjects, Fault> {
         let directory = self.directory.clone().join(hour);
+        let listed = self.store.list_below(&directory).await?.into_iter();
+        Ok(self.read_names(listed.map(|(at, meta)| (at, meta.size))))
+    }
+
+    /// Like [`Self::list_hour`], but the listing may be one that the cache has. It then lacks the newest objects.
+    async fn recall_hour(&self, hour: &str) -> Result<HourObjects, Fault> {
+        let directory = self.directory.clone().join(hour);
+        let listing = async {
+            let listed = self.store.list_below(&directory).await?.into_iter();
+            let lines = listed.map(|(at, meta)| format!("{} {at}\n", meta.size));
+            Ok(Bytes::from(lines.collect::<String>()))
+        };
+        let kept = self.store.kept_listing_or(&directory, listing).await?;
+        let text = String::from_utf8_lossy(&kept);
+        Ok(self.read_names(text.lines().filter_map(|line| {
+            let (size, at) = line.split_once(' ')?;
+            Some((Path::parse(at).ok()?, size.parse().ok()?))
+        })))
+    }
+
+    fn read_names(&self, listed: impl Iterator<Item = (Path, u64)>) -> HourObjects {
         let mut objects = HourObjects::default();
-        for (at, meta) in self.store.list_below(&directory).await? {
+        for (at, size) in listed {
             let name = at.filename().unwrap_or_default();
             if let Some(id) = name.parse().ok().filter(|id| self.segment_key(id) == at) {
-                objects.segments.insert(id, meta.size);
+                objects.segments.insert(id, size);
             } else if let Some(pack) = name.parse().ok().filter(|pack| self.pack_key(pack) == at) {
-                objects.packs.insert(pack, meta.size);
+                objects.packs.insert(pack, size);
             }
         }
-        Ok(objects)
+        objects
     }
 
     /// Returns an hour's segments with their stored lengths, including those that only a pack has.
@@ -237,10 +258,11 @@ impl DatabaseLog {
             .boxed()
     }
 
-    /// Groups segments of one hour by the objects that they are read from.
+    /// Groups segments of one hour by the objects that they are read from. A pack that the listing lacks only costs
+    /// more requests.
     async fn plan_reads(self, ids: Vec<SegmentId>) -> Result<Vec<SegmentRead>, Fault> {
         let objects = match ids.get(MIN_PACKED_READS - 1) {
-            Some(id) => self.list_hour(&id.until.format(HOUR)).await?,
+            Some(id) => self.recall_hour(&id.until.format(HOUR)).await?,
             None => HourObjects::default(),
         };
         let mut reads: Vec<SegmentRead> = Vec::new();
