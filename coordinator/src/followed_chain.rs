@@ -6,14 +6,16 @@
 use holdfast_collection::{CollectionStore, DatabaseLog};
 use holdfast_format::{Manifest, Segment};
 use holdfast_ledger::{FollowedDatabase, Job};
+use holdfast_proto::v1;
 use holdfast_types::{BackupSpec, Fault, JobSpec, MemberName, RelationId, Timestamp};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::core::Core;
 use crate::encryption::envelope;
 
 /// The interval between two looks at a database's log.
-pub(crate) const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A chain that is followed, opened with its key.
 pub(crate) struct FollowedChain {
@@ -60,6 +62,28 @@ impl FollowedChain {
         };
         core.replica
             .read(|ledger| ledger.open_jobs().find(is_follower).map(read))
+    }
+
+    /// Asks the followers for a complete point, and returns the request's number. Those of this cluster hear of it
+    /// at once.
+    pub(crate) async fn request_point(&self, core: &Core) -> Result<u64, Fault> {
+        let what = format!("asking for a point in {}", self.collection);
+        let number = core
+            .bounded(what, self.store.request_point(&self.full))
+            .await?;
+        let workers: Option<BTreeSet<_>> = self.read_follower(core, |job| {
+            let leases = job.leased_tasks().filter_map(|task| task.lease);
+            leases
+                .map(|lease| (lease.worker, lease.incarnation))
+                .collect()
+        });
+        if let Some(leader) = core.current_term.handle() {
+            for (worker, incarnation) in workers.unwrap_or_default() {
+                let body = v1::leader_message::Body::PointRequested(v1::PointRequested {});
+                leader.term.sessions.send(&worker, incarnation, body);
+            }
+        }
+        Ok(number)
     }
 
     /// Returns what that job has reported of a log.

@@ -177,7 +177,10 @@ impl FakeWorker {
                 send_to_leader(&self.up, Up::HoldDone(done)).await;
             }
             // A fake worker's members do not exist, and it is never asked to check them.
-            Down::HeartbeatAck(_) | Down::CheckOrder(_) | Down::StoreCheckOrder(_) => {}
+            Down::HeartbeatAck(_)
+            | Down::PointRequested(_)
+            | Down::CheckOrder(_)
+            | Down::StoreCheckOrder(_) => {}
             Down::NotLeader(_) | Down::Dismissed(_) | Down::Stop(_) => {
                 return Err(Fault::unavailable(
                     "the leader does not want a worker any more",

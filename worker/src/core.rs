@@ -40,6 +40,8 @@ pub(crate) struct Core {
     pub(crate) layers: LayerCache,
     pub(crate) long_checks: LongChecks,
     pub(crate) exports: RunningExports,
+    /// Signals that the leader has asked some follower of this worker for a complete point.
+    pub(crate) point_requests: watch::Sender<()>,
     pub(crate) spool: Arc<Spool>,
     pub(crate) begun: BegunLeases,
     pub(crate) lifecycle: Lifecycle,

@@ -47,6 +47,7 @@ impl Worker {
             stats: Stats::default(),
             layers: LayerCache::default(),
             long_checks: LongChecks::default(),
+            point_requests: Default::default(),
             exports: RunningExports::default(),
             spool: Spool::new(
                 Arc::clone(&env.disk),

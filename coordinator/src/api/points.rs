@@ -203,7 +203,7 @@ impl FollowedChain {
     }
 
     async fn create_point(&self, core: &Core, name: &PointName) -> Result<CreatedPoint, Fault> {
-        let (time, problems) = self.request_point(core).await?;
+        let (time, problems) = self.make_point(core).await?;
         let what = format!("naming a point in {}", self.collection);
         core.bounded(what, self.store.name_point(&self.full, name, time))
             .await?;
@@ -215,7 +215,7 @@ impl FollowedChain {
 
     /// Waits until every database has a new point, and every log has reached the last of them. Returns
     /// that time, and what the points lack.
-    async fn request_point(&self, core: &Core) -> Result<(Timestamp, BTreeSet<String>), Fault> {
+    async fn make_point(&self, core: &Core) -> Result<(Timestamp, BTreeSet<String>), Fault> {
         let layer = self.load_last_layer(core).await?;
         if !layer.kind.is_logged() {
             let message = format!("a source of kind {} has no complete points", layer.kind);
@@ -225,9 +225,7 @@ impl FollowedChain {
         }
         let what = format!("creating a point in {}", self.collection);
         let mut logs = core.bounded(&what, self.open_logs(&layer)).await?;
-        let request = core
-            .bounded(&what, self.store.request_point(&self.full))
-            .await?;
+        let request = self.request_point(core).await?;
         let mut point_time = None;
         let waiting = async {
             let times = logs

@@ -83,8 +83,7 @@ impl<'a> LogWait<'a> {
         if wait.is_dry_run {
             logs.retain(|log| !wait.may_grow(log));
         } else if layer.kind.is_logged() && logs.iter().any(|log| wait.may_grow(log)) {
-            let requesting = core.bounded(&what, chain.store.request_point(&chain.full));
-            wait.request = requesting.await.ok();
+            wait.request = chain.request_point(core).await.ok();
         }
         wait.late = logs;
         Ok(wait)

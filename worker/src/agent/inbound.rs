@@ -240,6 +240,7 @@ impl Handler<Inbound> for Agent {
             Body::HoldOrder(release) => self.order_hold(release, context),
             Body::CheckOrder(order) => self.order_check(order, context),
             Body::StoreCheckOrder(order) => self.order_store_check(order, context),
+            Body::PointRequested(_) => self.shared.point_requests.send_replace(()),
             // These never arrive mid-stream, because the link ends the stream instead.
             Body::Welcome(_) | Body::NotLeader(_) | Body::Dismissed(_) => {}
         }

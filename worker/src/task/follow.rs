@@ -199,6 +199,7 @@ impl MemberFollower<'_> {
     async fn watch_layers(&self, sender: watch::Sender<Arc<BaseLayer>>) -> Halt {
         let clock = &self.context.shared.env.clock;
         let mut announced = self.newest_layer.subscribe();
+        let mut requested = self.context.shared.point_requests.subscribe();
         let mut next_listing = Duration::ZERO;
         loop {
             let known = sender.borrow().end;
@@ -207,6 +208,7 @@ impl MemberFollower<'_> {
                     biased;
                     paused = self.pause(self.cadence.between_requests()) => paused?,
                     _ = announced.changed() => {}
+                    _ = requested.changed() => {}
                 }
                 let is_due = clock.monotonic() >= next_listing;
                 self.look_for_request(is_due).await?;
