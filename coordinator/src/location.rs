@@ -266,12 +266,20 @@ impl Core {
         collection: &Collection,
     ) -> Result<CollectionStore, Fault> {
         let (location, address) = (collection.location(), collection.to_string());
+        let is_in_use = self.has_backups_in(&address);
         let opening = async {
-            if location.stores().len() == 1 && self.has_backups_in(&address) {
-                CollectionStore::open_mounted(&self.stores, location, &self.env, None).await
-            } else {
-                CollectionStore::open_all_existing(&self.stores, location, &self.env).await
+            // With several stores, this would create the missing directory of a locality.
+            if is_in_use && location.stores().len() == 1 {
+                return CollectionStore::open_mounted(&self.stores, location, &self.env, None)
+                    .await;
             }
+            let store =
+                CollectionStore::open_all_existing(&self.stores, location, &self.env).await?;
+            Ok(if is_in_use {
+                store.only_while_mounted(None)
+            } else {
+                store
+            })
         };
         let store = self.bounded(format!("opening {address}"), opening).await?;
         Ok(store.with_connections(&collection.connections))
