@@ -332,11 +332,8 @@ impl CollectionStore {
             return Ok(report);
         }
         let begun = self.list_incrementals(full).await?;
-        for path in &begun {
-            default_store
-                .remove_one(&layout::manifest(path), &mut report)
-                .await?;
-        }
+        let manifests = begun.iter().map(layout::manifest).collect();
+        default_store.remove_each(manifests, &mut report).await?;
         for number in 0..self.stores() {
             let store = self.numbered(number)?;
             for root in [layout::layer(&head), layout::incrementals(full)] {
@@ -350,11 +347,11 @@ impl CollectionStore {
         }
         default_store.remove_records(full, &mut report).await?;
         // Remove the claims last, because a claim shows that its directory has an owner.
-        for path in begun.iter().chain([&head]) {
-            default_store
-                .remove_one(&layout::claim(path), &mut report)
-                .await?;
-        }
+        let claims = begun.iter().map(layout::claim).collect();
+        default_store.remove_each(claims, &mut report).await?;
+        default_store
+            .remove_one(&layout::claim(&head), &mut report)
+            .await?;
         Ok(report)
     }
 
@@ -406,8 +403,16 @@ impl CollectionStore {
     }
 
     async fn remove_one(&self, at: &Path, report: &mut ExpiryReport) -> Result<(), Fault> {
-        let found = self.head(at).await?;
-        self.remove_all(found.into_iter().collect(), report).await
+        self.remove_each(vec![at.clone()], report).await
+    }
+
+    /// Removes those of some objects that exist, in any order.
+    async fn remove_each(&self, keys: Vec<Path>, report: &mut ExpiryReport) -> Result<(), Fault> {
+        let looks: Vec<_> = keys.iter().map(|at| self.head(at)).collect();
+        let looks = futures::stream::iter(looks).buffered(CONCURRENCY);
+        let found: Vec<_> = looks.try_collect().await?;
+        self.remove_all(found.into_iter().flatten().collect(), report)
+            .await
     }
 
     /// Removes the objects below a directory that match `is_wanted`. Works in batches, because

@@ -94,15 +94,13 @@ impl CollectionStore {
                 .remove_below(&layout::index_of(full), is_own, &mut report)
                 .await?;
             // A claim without a manifest would look like a backup in progress.
-            for at in [
-                layout::claim(&path),
-                layout::manifest(&path),
-                layout::scope(&path),
-                layout::census(&path),
-                layout::inventory(&path),
-            ] {
+            for at in [layout::claim(&path), layout::manifest(&path)] {
                 default_store.remove_one(&at, &mut report).await?;
             }
+            let records = [layout::scope, layout::census, layout::inventory].map(|key| key(&path));
+            default_store
+                .remove_each(records.into(), &mut report)
+                .await?;
             if !report.is_complete() {
                 return Ok(report);
             }
