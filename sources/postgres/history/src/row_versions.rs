@@ -1,7 +1,7 @@
 //! Follows one key through a database's history.
 
 use bytes::Bytes;
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_env::Env;
 use holdfast_postgres_layer::catalog::{CommitTimes, Content};
 use holdfast_postgres_layer::description::Description;
@@ -39,6 +39,9 @@ use crate::windows::{CLOCK_SLACK, DatabaseHistory, HistoryWindow};
 /// Stands for a value that the log lacks, in a row whose earlier version is unknown.
 const UNCHANGED: &str = "(unchanged)";
 
+/// The number of windows that are read side by side. Each may hold several packs of the log.
+const WINDOWS_AT_ONCE: usize = 6;
+
 /// What one transaction left under the key.
 struct KeyVersion {
     transaction: TransactionSummary,
@@ -58,7 +61,16 @@ struct KeyVersions<'a> {
     is_cut: bool,
 }
 
-impl KeyVersions<'_> {
+impl<'a> KeyVersions<'a> {
+    fn new(query: &'a RowQuery, key: &Key) -> Self {
+        Self {
+            query,
+            key: key.clone(),
+            kept: VecDeque::new(),
+            is_cut: false,
+        }
+    }
+
     /// Returns the segments of a window that may have versions in the query's period.
     fn select_segments<'w>(&self, window: &'w HistoryWindow) -> &'w [SegmentId] {
         let scope = &self.query.scope;
@@ -153,27 +165,32 @@ pub async fn find(
     let mut values = ValueConverter::new(env, server, &history.newest().facts);
     let search_path = application_path(&history.newest().facts);
     let (key, is_certain) = read_key(table, query, &values, &search_path).await?;
-    let mut versions = KeyVersions {
-        query,
-        key,
-        kept: VecDeque::new(),
-        is_cut: false,
-    };
+    let mut versions = KeyVersions::new(query, &key);
     let scope = &query.scope;
     let mut found = RowHistory {
         notes: history.describe_holes(scope.since, scope.until),
         ..RowHistory::default()
     };
-    for window in history
+    let namesakes = list_namesakes(history, table);
+    let (namesakes, key) = (&namesakes, &key);
+    let read = |window| async move {
+        let mut own = KeyVersions::new(query, key);
+        let mut is_whole = true;
+        for namesake in namesakes {
+            is_whole &= Box::pin(history.read_window(window, namesake, &mut own)).await?;
+        }
+        Ok::<_, Fault>((window, own, is_whole))
+    };
+    let reads: Vec<_> = history
         .windows
         .iter()
         .filter(|window| !window.commits.is_empty() && window.overlaps(scope.since, scope.until))
-    {
-        let mut is_whole = true;
-        for namesake in list_namesakes(history, table) {
-            let reading = history.read_window(window, namesake, &mut versions);
-            is_whole &= Box::pin(reading).await?;
-        }
+        .map(read)
+        .collect();
+    let mut reads = stream::iter(reads).buffered(WINDOWS_AT_ONCE);
+    while let Some((window, own, is_whole)) = reads.try_next().await? {
+        versions.is_cut |= own.is_cut;
+        own.kept.into_iter().try_for_each(|one| versions.add(one))?;
         if !is_whole {
             found.notes.push(format!("{} was created or altered between {} and {}, so versions of that time may be missing", table.display_name(), window.since, window.until));
         }
