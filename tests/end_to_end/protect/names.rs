@@ -215,6 +215,21 @@ fn a_restore_elsewhere_starts_the_stopped_cluster_and_a_replacement_is_the_newes
 }
 
 #[test]
+fn the_leader_tells_its_follower_of_a_request_for_a_point() {
+    let shop = ShopServer::new(ORDERS);
+    let home = TestDirectory::create();
+    let collection = home.path("backups");
+    let machine = Machine::new(&home, &collection);
+    let variable = ["HOLDFAST_FAIL_POINT", "looks-only-when-told"].map(String::from);
+    machine.set_variables(&[variable.into()]);
+    machine.protect_quickly(&shop.server, "");
+    // The first may be found when the follower hears of its layer.
+    for name in ["first", "second", "third"] {
+        machine.expect(&format!("holdfast point add {name}"), 0, name);
+    }
+}
+
+#[test]
 fn without_complete_points_the_newest_state_and_a_removal_take_a_backup() {
     let shop = ShopServer::new(&format!(
         "CREATE ROLE owner LOGIN CREATEDB REPLICATION; ALTER DATABASE shop OWNER TO owner;

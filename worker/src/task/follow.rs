@@ -34,7 +34,7 @@ use holdfast_proto::LeaseReportBody;
 use holdfast_source::{LoggedSource, Source};
 use holdfast_types::{
     BackupSpec, DEFAULT_POINT_BUDGET, DatabaseName, ErrorCode, Fault, FollowCadence, Hlc, HoldId,
-    HoldUse, LayerPath, LogReport, MemberName, Millis, Relation, RelationId, Timestamp,
+    HoldUse, LayerPath, LogReport, MemberName, Millis, Relation, RelationId, Timestamp, fail_point,
 };
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -200,13 +200,14 @@ impl MemberFollower<'_> {
         let clock = &self.context.shared.env.clock;
         let mut announced = self.newest_layer.subscribe();
         let mut requested = self.context.shared.point_requests.subscribe();
+        let looks_unasked = !fail_point::is_active("looks-only-when-told");
         let mut next_listing = Duration::ZERO;
         loop {
             let known = sender.borrow().end;
             let looking = async {
                 tokio::select! {
                     biased;
-                    paused = self.pause(self.cadence.between_requests()) => paused?,
+                    paused = self.pause(self.cadence.between_requests()), if looks_unasked => paused?,
                     _ = announced.changed() => {}
                     _ = requested.changed() => {}
                 }

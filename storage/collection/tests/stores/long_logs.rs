@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_collection::{
-    ChainCopier, CollectionStore, DataName, DatabaseLog, ExpiryMark, LogScan,
+    ChainCopier, CollectionStore, DataName, DatabaseLog, ExpiryMark, Freshness, LogScan,
 };
 use holdfast_env::Env;
 use holdfast_format::{Segment, SegmentGaps, StoredSegment};
@@ -125,6 +125,12 @@ async fn check_requests(packs: u32, distant: DistantStore) {
     let read = distant.measure("reading", hours + packs, reading).await;
     assert_eq!(read.expect("the segments").len(), segments as usize);
 
+    // A list of changes reads a few at a time, and a page asks for several lists.
+    let cached = open_log(&store.clone().with_cache(Freshness::Recent)).await;
+    let in_steps = stream::iter(ids.chunks(10)).flat_map(|ids| cached.segments(ids));
+    let read = distant.measure("reading in steps", hours + packs, in_steps.count());
+    assert_eq!(read.await, segments as usize);
+
     let copy = open(&weed.uri_at(&proxy.endpoint(), &weed.bucket(), "")).await;
     let copier = ChainCopier::open(&store, &copy, FULL, false)
         .await
@@ -157,15 +163,18 @@ async fn check_requests(packs: u32, distant: DistantStore) {
 }
 
 #[tokio::test]
+async fn a_log_costs_by_its_packs() {
+    Box::pin(check_requests(4, DistantStore::default())).await;
+}
+
+#[tokio::test]
 #[ignore = "long"]
-async fn a_log_expires_with_and_without_bulk_deletes() {
-    for lacks_bulk_deletes in [false, true] {
-        let distant = DistantStore {
-            lacks_bulk_deletes,
-            ..DistantStore::default()
-        };
-        Box::pin(check_requests(4, distant)).await;
-    }
+async fn a_log_expires_without_bulk_deletes() {
+    let distant = DistantStore {
+        lacks_bulk_deletes: true,
+        ..DistantStore::default()
+    };
+    Box::pin(check_requests(4, distant)).await;
 }
 
 #[tokio::test]
