@@ -390,10 +390,12 @@ impl Session {
         &self,
         work: impl Future<Output = Result<T, Fault>>,
     ) -> Result<Result<T, Fault>, Fault> {
-        let is_inside = self.may_be_in_transaction();
-        if is_inside {
-            self.execute("SAVEPOINT attempt").await?;
-        }
+        let is_inside = self.may_be_in_transaction()
+            && match self.execute("SAVEPOINT attempt").await {
+                // An earlier statement had only not ended yet.
+                Err(fault) if sql_state(&fault) == Some(NO_ACTIVE_TRANSACTION) => false,
+                saved => saved.map(|()| true)?,
+            };
         let done = match work.await {
             Err(fault) if !is_permanent_read_error(&fault) => return Err(fault),
             done => done,
@@ -430,6 +432,8 @@ impl Session {
         self.client().is_closed() || self.connection.is_running()
     }
 }
+
+const NO_ACTIVE_TRANSACTION: &str = "25P01";
 
 /// Counts as a running statement until [`StatementGuard::ended`]. If dropped earlier, it counts for
 /// ever, because the server's state is then unknown.

@@ -387,3 +387,18 @@ async fn a_session_gives_way_if_another_must_wait_behind_a_copy_of_the_database(
     copied.expect("a copy");
     assert_eq!(second.expect_err("it yields").code, ErrorCode::Unavailable);
 }
+
+#[tokio::test]
+async fn an_attempt_after_an_abandoned_statement_needs_no_transaction() {
+    let session = Session::connect(
+        &env(),
+        &dsn(Server::of_test(), "postgres"),
+        Purpose::Control,
+    )
+    .await
+    .expect("a session");
+    let sleeping = session.execute("SELECT pg_sleep(0.5)");
+    let slept = tokio::time::timeout(Duration::from_millis(20), sleeping).await;
+    assert!(slept.is_err(), "it is abandoned");
+    assert_eq!(session.attempt(session.execute("SELECT")).await, Ok(Ok(())));
+}
