@@ -54,6 +54,8 @@ fn the_application_writes_while_the_keys_are_validated_and_an_orphan_is_still_na
         restoring.join().expect("the command ends")
     });
     assert_ends(&restored, 0, "open: database opened can be used");
+    assert_ends(&restored, 0, "need ALTER TABLE … VALIDATE CONSTRAINT");
+    assert_ends(&restored, 0, "counted with all later writes");
     assert_ends(&restored, 0, "put back NOT VALID");
     assert_eq!(shop.server.psql("opened", VALID_KEYS), "orders_buyer_fkey");
     assert_eq!(

@@ -10,8 +10,9 @@ use std::time::Duration;
 use crate::task::context::TaskContext;
 use crate::task::halt::Halt;
 
-/// The polling interval for notes. If a worker dies, the notes since the last poll are lost.
-const NOTE_POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The polling interval for notes. An application may wait for the one that its database is open. If a worker dies, the
+/// notes since the last poll are lost.
+const NOTE_POLL_INTERVAL: Duration = Duration::from_millis(400);
 
 /// Reports the notes added since the last call. No other report of the task may be in flight.
 pub(crate) async fn send_notes(context: &TaskContext, notes: &Notes) -> Result<(), Halt> {

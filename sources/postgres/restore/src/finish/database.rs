@@ -134,6 +134,10 @@ impl<'a> DatabaseFinisher<'a> {
             return match new.published_name(&maintenance).await? {
                 Some(name) => {
                     refuse_empty(server, definitions, new, name).await?;
+                    self.restore.notes.add(format!(
+                        "database {} was open before the job went on, so its rows are counted with all later writes",
+                        name.escape_debug()
+                    ));
                     self.read_back(name).await
                 }
                 None => Ok(RowSum::default()),

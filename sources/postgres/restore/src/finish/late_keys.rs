@@ -125,7 +125,8 @@ impl LateKeys {
     pub(super) fn announce(&self, restore: &LoggedRestore, database: &str) {
         if !self.0.is_empty() {
             restore.notes.with_kind(NoteKind::OpenEarly).add(format!(
-                "{OPEN_EARLY}database {} can be used. Until the job has succeeded, some foreign keys are enforced but NOT VALID",
+                "{OPEN_EARLY}database {} can be used, and stays whatever becomes of the job. Unless that succeeds, some \
+                 foreign keys are enforced but NOT VALID, and need ALTER TABLE … VALIDATE CONSTRAINT",
                 database.escape_debug()
             ));
         }
