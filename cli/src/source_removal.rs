@@ -12,6 +12,7 @@ pub(crate) use self::last_commits::store_last_commits;
 use crate::collection_uri::typed_collection;
 use crate::context::Context;
 use crate::keys::find_passphrase_file;
+use crate::text_file::read_passphrase;
 use crate::typed_line;
 
 /// How long the jobs may take to end, and the server to drop its slots.
@@ -19,6 +20,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long to wait for the slots with `--server-is-lost`. The server may answer after all.
 const TIMEOUT_IF_LOST: Duration = Duration::from_secs(5);
+
+/// How long to wait for a store that is only asked for the sake of a message.
+const STORE_TIMEOUT: Duration = Duration::from_secs(20);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -254,7 +258,28 @@ impl Holdings {
         items
     }
 
-    pub(crate) fn describe_left(&self) -> Vec<String> {
+    /// Returns the file that `protect` has written, if it opens the newest backup. The keys may have been changed.
+    async fn find_passphrase(&self, context: &Context, api: &dyn ControlApi) -> Option<String> {
+        let file = find_passphrase_file(&self.source.name)?;
+        let passphrase = read_passphrase(&context.env, &file, false).await.ok()?;
+        let request = v1::ShowBackupRequest {
+            collection: self.schedules.first()?.into.clone(),
+            subdir: "LATEST".to_owned(),
+            encryption: Some(v1::EncryptionKeys {
+                passphrase,
+                ..v1::EncryptionKeys::default()
+            }),
+            ..v1::ShowBackupRequest::default()
+        };
+        let showing = tokio::time::timeout(STORE_TIMEOUT, api.show_backup(request));
+        showing.await.ok()?.ok().map(|_| file)
+    }
+
+    pub(crate) async fn describe_left(
+        &self,
+        context: &Context,
+        api: &dyn ControlApi,
+    ) -> Vec<String> {
         let mut stores: BTreeSet<_> = self
             .source
             .protection
@@ -281,7 +306,7 @@ impl Holdings {
             .iter()
             .any(|schedule| schedule.keys.is_some())
         {
-            items.push(match find_passphrase_file(&self.source.name) {
+            items.push(match self.find_passphrase(context, api).await {
                 Some(file) => {
                     format!("their passphrase: restore them with --passphrase-file {file}")
                 }

@@ -4,7 +4,7 @@ use holdfast_collection::CollectionStore;
 use holdfast_keys::KeyRing;
 use holdfast_ledger::{Ledger, ScheduleRecord};
 use holdfast_proto::v1;
-use holdfast_types::{Fault, LayerPath, ScheduleId, SourceName};
+use holdfast_types::{ErrorCode, Fault, LayerPath, ScheduleId, SourceName};
 
 use crate::access::call;
 use crate::core::Core;
@@ -111,7 +111,15 @@ impl ReadKeys {
         }
         let opened = Box::pin(open_by_any(core, store, full, &current, &former)).await;
         if is_own {
-            return Ok(opened?.0);
+            return opened.map(|(open, _)| open).map_err(|fault| {
+                if fault.code != ErrorCode::FailedPrecondition || current.is_empty() {
+                    return fault;
+                }
+                fault.hint(format!(
+                    "the keys of schedule {id} were tried, and may have changed since this chain began: \
+                     give the passphrase or KMS key of that time"
+                ))
+            });
         }
         let taken_up = core.bounded(&listing, find_taken_up(core, store)).await?;
         let is_taken_up = taken_up.get(full) == Some(&lineage);

@@ -51,7 +51,7 @@ pub(super) async fn run(context: &Context, arguments: UnprotectArgs) -> Result<E
     let own = if holdings.is_last { own } else { None };
     let mut removed = holdings.describe_removed();
     removed.extend(own.as_ref().map(OwnCluster::describe_process));
-    let mut left = holdings.describe_left();
+    let mut left = holdings.describe_left(context, &api).await;
     left.extend(own.as_ref().map(describe_files));
     if arguments.dry_run {
         let document = json!({ "source": name, "removed": removed, "left": left });

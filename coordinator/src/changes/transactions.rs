@@ -146,5 +146,5 @@ fn describe_missing(
         ids.join(" or "),
         why.join("; ")
     ))
-    .hint("list the transactions with `holdfast changes`; it lacks those in a gap between two chains, and those that changed only unlogged tables or tables that a publication did not have yet")
+    .hint("list the transactions with `holdfast changes`; it lacks those that a paused or failing follow job has not stored, which `holdfast health` shows, those in a gap between two chains, and those that changed only unlogged tables or tables that a publication did not have yet")
 }

@@ -230,6 +230,29 @@ fn the_leader_tells_its_follower_of_a_request_for_a_point() {
 }
 
 #[test]
+fn after_a_change_of_keys_no_message_names_a_passphrase_that_does_not_open() {
+    let shop = ShopServer::new(ORDERS);
+    let home = TestDirectory::create();
+    let collection = home.path("backups");
+    let machine = Machine::new(&home, &collection);
+    machine.protect_quickly(&shop.server, "");
+    let longer = machine.protect_at(&shop.server.dsn("shop"), "--keep 30d --dry-run");
+    machine.expect(&longer, 0, "would change to --keep 30d");
+    let removal = "holdfast unprotect shop --dry-run --data-dir one";
+    machine.expect(removal, 0, "holdfast-shop.passphrase");
+
+    let first = machine.list_chains().remove(0);
+    let update = "echo 'a quite different one' >new; holdfast schedule update shop --new-passphrase-file new";
+    machine.types(update).assert_ok();
+    machine.take_full();
+    machine.expect(removal, 0, "your passphrase or key");
+    // The cluster forgets the earlier keys after the new chain's first incremental.
+    machine.types("holdfast schedule run shop").assert_ok();
+    let show = format!("holdfast backups show shop {first} 2>&1");
+    machine.wait_for_text(&show, "may have changed since this chain began");
+}
+
+#[test]
 fn without_complete_points_the_newest_state_and_a_removal_take_a_backup() {
     let shop = ShopServer::new(&format!(
         "CREATE ROLE owner LOGIN CREATEDB REPLICATION; ALTER DATABASE shop OWNER TO owner;

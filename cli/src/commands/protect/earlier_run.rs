@@ -243,13 +243,16 @@ pub(super) async fn change(
             .note(format!("{name} is protected already: {outcome}"));
         return Ok(());
     }
-    context.output.note(format!(
-        "{name} is protected already, and changes to {}",
-        changes.join(" ")
-    ));
+    let changes = changes.join(" ");
     if arguments.dry_run {
+        let note = format!(
+            "{name} is protected already, and would change to {changes}: nothing was changed"
+        );
+        context.output.note(note);
         return Ok(());
     }
+    let note = format!("{name} is protected already, and changes to {changes}");
+    context.output.note(note);
     if !arguments.yes {
         context.require_confirmation("Change it?").await?;
     }

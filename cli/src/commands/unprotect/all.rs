@@ -28,7 +28,7 @@ pub(super) async fn run(
     for name in &names {
         let holdings = Holdings::read(api, name).await?;
         removed.extend(holdings.describe_removed());
-        for item in holdings.describe_left() {
+        for item in holdings.describe_left(context, api).await {
             if !left.contains(&item) {
                 left.push(item);
             }
