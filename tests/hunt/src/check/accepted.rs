@@ -23,7 +23,7 @@ struct Acceptance {
     applies: fn(&Circumstances, Option<Group>) -> bool,
 }
 
-const ACCEPTED: [Acceptance; 13] = [
+const ACCEPTED: [Acceptance; 14] = [
     Acceptance {
         reason: "the log lacks the rows of some kinds of table",
         texts: &[
@@ -123,6 +123,11 @@ const ACCEPTED: [Acceptance; 13] = [
         reason: "a restore of tables takes nothing from schemas without tables",
         texts: &["nothing is restored into schema"],
         applies: |check, _| check.reader == Reader::Tables,
+    },
+    Acceptance {
+        reason: "a view's unique index may refuse rows that a hash of labels has sent elsewhere for pg_restore",
+        texts: &["(23505); to fix it: REFRESH MATERIALIZED VIEW"],
+        applies: |_, _| true,
     },
 ];
 
