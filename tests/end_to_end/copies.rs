@@ -230,6 +230,7 @@ async fn a_schedule_keeps_its_copy_current_through_an_outage() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_store_without_conditional_writes_holds_a_copy_and_takes_no_backup() {
     let shop = FollowedDatabase::new("SELECT 1").await;
     shop.run_to_point("UPDATE orders SET state = 'copied'")

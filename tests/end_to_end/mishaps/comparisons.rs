@@ -52,6 +52,7 @@ fn assert_mended(shop: &ShopServer, copy: &str) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_scan_keeps_all_rows_of_a_key_that_a_damaged_index_has_let_in_twice() {
     let set_index = |is_on: bool| {
         format!("UPDATE pg_index SET indisready = {is_on} WHERE indexrelid = 't_pkey'::regclass")

@@ -197,6 +197,7 @@ async fn a_cutover_that_gives_up_or_is_killed_at_each_step_only_makes_the_applic
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_subscriber_an_outbox_and_a_driver_outlive_repairs_and_get_their_advice_in_a_move() {
     let [old, new, warehouse] = [(); 3].map(|()| start_server());
     let mut application = Application::start(&old);

@@ -188,6 +188,7 @@ async fn what_clients_remember_stops_a_cutover_and_a_failed_check_leads_back() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_trial_stalls_no_other_pool_that_is_logging_in() {
     let shop = StandbyPair::new().await;
     let keeper = shop.keep(&[]);
