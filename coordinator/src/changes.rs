@@ -159,6 +159,8 @@ pub(crate) async fn show_row(
     let mut notes = Vec::new();
     let mut missing = None;
     let mut has_table = false;
+    // The earlier chains that lack the table.
+    let mut lacking = Vec::new();
     while let Some(members) = search.next_chain().await? {
         for mut member in members {
             // The history can be read without the backup's server. So a failure counts only if the
@@ -178,8 +180,14 @@ pub(crate) async fn show_row(
                     notes.extend(history.notes);
                     has_table = true;
                 }
-                Err(fault) if fault.code == ErrorCode::NotFound => missing = Some(fault),
-                Err(fault) if has_table && is_about_key(&fault) => {
+                Err(fault) if fault.code == ErrorCode::NotFound => {
+                    lacking.extend(has_table.then(|| (member.name().clone(), member.start)));
+                    missing = Some(fault);
+                }
+                Err(fault)
+                    if has_table
+                        && (is_about_key(&fault) || fault.code == ErrorCode::Corrupted) =>
+                {
                     notes.push(format!(
                         "not read in the chain of {}: {}",
                         member.start, fault.message
@@ -193,11 +201,21 @@ pub(crate) async fn show_row(
     if !has_table && let Some(fault) = missing {
         return Err(fault);
     }
+    let has_versions = |member: &MemberName| versions.iter().any(|(own, _)| own == member);
+    if let Some((_, start)) = lacking.iter().find(|(member, _)| has_versions(member)) {
+        notes.push(format!(
+            "the chain of {start} has no such table: if it was renamed, ask for its former name too"
+        ));
+    }
     notes.dedup();
     notes.extend(search.describe_gaps().await?);
+    notes.extend(search.describe_end().await?);
     versions.sort_by_key(|(member, (transaction, _))| (member.clone(), transaction.summary.commit));
     versions
         .dedup_by_key(|(member, (transaction, _))| (member.clone(), transaction.summary.commit));
+    if versions.len() > limit as usize {
+        notes.push(format!("only the newest {limit} versions are listed"));
+    }
     let newest = versions.into_iter().rev().take(limit as usize).rev();
     let view = |(member, (transaction, change))| v1::RowVersion {
         transaction: Some(views::transaction(&member, &transaction)),

@@ -145,7 +145,8 @@ fn list_transactions(transactions: &[v1::Transaction]) -> String {
 pub(crate) fn versions_text(row: &v1::ShowRowResponse) -> String {
     let versions = &row.versions;
     if versions.is_empty() && !row.notes.is_empty() {
-        return "that row has no change in what was read: see the notes".to_owned();
+        return "that row has no change in what was read, by default the last day: see the notes"
+            .to_owned();
     }
     if versions.is_empty() {
         return "no transaction changed that row in the period; the default is the last day"

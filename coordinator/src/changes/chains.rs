@@ -404,6 +404,19 @@ impl<'a> ChainSearch<'a> {
         Ok(gaps)
     }
 
+    /// Says where the newest chain ends, if that is before the period does.
+    pub(crate) async fn describe_end(&self) -> Result<Option<String>, Fault> {
+        let until = self.request.scope.until;
+        let Some(newest) = self.summaries.last().filter(|own| own.end.wall < until) else {
+            return Ok(None);
+        };
+        let what = format!("listing the collected log in {}", self.request.collection);
+        let listing = self.store.log_until(&newest.full);
+        let log_until = self.core.bounded(what, listing).await?;
+        let end = newest.end.wall.max(log_until.unwrap_or_default());
+        Ok((end < until).then(|| format!("the collection has the changes until {end}")))
+    }
+
     /// Has a worker near a member answer a question, however long that takes.
     pub(crate) async fn ask<T: DeserializeOwned>(
         &self,

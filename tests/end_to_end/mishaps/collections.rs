@@ -109,6 +109,33 @@ fn the_time_between_two_chains_is_named_and_a_chain_without_its_full_can_be_remo
 }
 
 #[test]
+fn a_rows_history_over_several_chains_says_what_it_lacks() {
+    let shop = ShopServer::new(
+        "CREATE TABLE plans (id int PRIMARY KEY, n int); INSERT INTO plans VALUES (1, 0)",
+    );
+    let backup = "holdfast backup $SERVER/shop INTO ./c --revision-history";
+    for table in ["plans", "tiers", "tiers"] {
+        shop.types(&format!("{backup} --start-chain")).assert_ok();
+        shop.sql(&format!("UPDATE {table} SET n = n + 1"));
+        shop.types(&format!("{backup} --append")).assert_ok();
+        shop.sql("ALTER TABLE IF EXISTS plans RENAME TO tiers");
+    }
+    let history = "holdfast changes ./c --local --table tiers --key id=1";
+    let cut = shop.types(&format!("{history} --limit 1"));
+    for text in [
+        "n: 2 → 3",
+        "only the newest 1",
+        "ask for its former name",
+        "has the changes until",
+    ] {
+        assert_ends(&cut, 0, text);
+    }
+    let lose = "find $(ls -d c/incrementals/*/*/* | tail -n 1) -name '*.hfc' -delete";
+    shop.types(lose).assert_ok();
+    assert_ends(&shop.types(history), 6, "holdfast verify");
+}
+
+#[test]
 #[ignore = "long"]
 fn a_copy_that_lacks_newer_backups_does_not_pass_for_the_newest_state() {
     let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY)");

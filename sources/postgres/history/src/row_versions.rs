@@ -24,7 +24,7 @@ use holdfast_types::changes::{
     ChangeKind, ColumnChange, ListedTransaction, RowCounts, RowDifference, RowHistory, RowQuery,
     TransactionSummary,
 };
-use holdfast_types::{Fault, KeyRange, SegmentId, Timestamp};
+use holdfast_types::{ErrorCode, Fault, KeyRange, SegmentId, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -188,7 +188,7 @@ pub async fn find(
         .map(read)
         .collect();
     let mut reads = stream::iter(reads).buffered(WINDOWS_AT_ONCE);
-    while let Some((window, own, is_whole)) = reads.try_next().await? {
+    while let Some((window, own, is_whole)) = reads.try_next().await.map_err(as_loss)? {
         versions.is_cut |= own.is_cut;
         own.kept.into_iter().try_for_each(|one| versions.add(one))?;
         if !is_whole {
@@ -210,7 +210,9 @@ pub async fn find(
         };
         let before = match previous.take().filter(is_valid) {
             Some((_, row)) => EarlierRow::from(row),
-            None => Box::pin(history.find_row(layout, &versions.key, &version.transaction)).await?,
+            None => Box::pin(history.find_row(layout, &versions.key, &version.transaction))
+                .await
+                .map_err(as_loss)?,
         };
         if version.continues
             && let Some(row) = &mut version.row
@@ -252,6 +254,14 @@ pub async fn find(
     }
     found.notes.extend(values.describe_unshown());
     Ok(found)
+}
+
+/// Makes damage of a missing object. For a row, `NotFound` says only that a chain lacks the table.
+pub fn as_loss(fault: Fault) -> Fault {
+    if fault.code != ErrorCode::NotFound {
+        return fault;
+    }
+    Fault::corrupted(fault.message).hint("`holdfast verify` finds all damaged objects of a chain")
 }
 
 fn count_one(kind: ChangeKind) -> RowCounts {

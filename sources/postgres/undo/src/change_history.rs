@@ -134,7 +134,8 @@ impl ChangeHistory for PostgresHistory {
         let log = layer_reader.whole_log();
         let databases =
             DatabaseHistory::open_all(self.chain(layer_reader, log.as_deref())?, &query.scope)
-                .await?;
+                .await
+                .map_err(row_versions::as_loss)?;
         Box::pin(row_versions::find(
             &self.env,
             self.server.as_ref(),
