@@ -23,7 +23,7 @@ struct Acceptance {
     applies: fn(&Circumstances, Option<Group>) -> bool,
 }
 
-const ACCEPTED: [Acceptance; 14] = [
+const ACCEPTED: [Acceptance; 13] = [
     Acceptance {
         reason: "the log lacks the rows of some kinds of table",
         texts: &[
@@ -123,11 +123,6 @@ const ACCEPTED: [Acceptance; 14] = [
         reason: "a restore of tables takes nothing from schemas without tables",
         texts: &["nothing is restored into schema"],
         applies: |check, _| check.reader == Reader::Tables,
-    },
-    Acceptance {
-        reason: "a view's unique index may refuse rows that a hash of labels has sent elsewhere for pg_restore",
-        texts: &["(23505); to fix it: REFRESH MATERIALIZED VIEW"],
-        applies: |_, _| true,
     },
 ];
 
@@ -253,6 +248,12 @@ impl Circumstances {
             .contains("is missing: restoring the complete point of");
         if self.is_latest && is_old_point {
             Some("a point may take longer than the recovery point")
+        } else if problem
+            .message
+            .contains("(23505); to fix it: REFRESH MATERIALIZED VIEW")
+        {
+            // With a hash of labels, pg_restore may send the duplicates to another partition.
+            Some("the source could not refresh the view either")
         } else {
             None
         }
