@@ -44,7 +44,7 @@ pub(crate) struct CiArguments {
 /// The simulator seeds that a change must pass, in addition to those in `sim/tests/seeds.rs`.
 const SEEDS: &str = "45..=46";
 /// The number of the ledger fuzzer's steps.
-const FUZZ_STEPS: u64 = 30_000;
+const FUZZ_STEPS: u64 = 100_000;
 /// The number of seeds that run in parallel, one per core of a small machine.
 pub(crate) const JOBS: u32 = 2;
 /// The seed that is run twice and compared line by line.
