@@ -162,7 +162,6 @@ async fn an_incremental_after_add_column_does_not_need_the_tables_backup() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn a_full_copies_a_table_plainly_and_reads_it_in_parts_if_that_is_interrupted() {
     let shop = start_server(
         Options::default().set("shared_buffers", "16MB"),

@@ -471,7 +471,6 @@ async fn a_rejected_row_stops_a_promotion_until_it_is_accepted() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn one_promotion_computes_columns_creates_roles_and_keeps_writers_out() {
     let tables = [
         large_objects::SHARED_OBJECT,

@@ -45,7 +45,6 @@ impl Deploy {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn deleted_rows_get_the_values_of_a_dropped_column() {
     let deploy = Deploy::begin(&create_tables(&["items", "parts"])).await;
     rows_that_were_deleted_before_a_drop_get_its_values_in_either_order(&deploy);

@@ -50,7 +50,6 @@ const SUBJECTS: [(&[&str], &[&str]); 18] = [
             "sources/postgres/tests/postgres/exactness",
             "sources/postgres/tests/postgres/server",
             "sources/postgres/tests/postgres/servers",
-            "tests/end_to_end/costs",
             "tests/end_to_end/mishaps",
             "tests/end_to_end/ordinary",
             "tests/end_to_end/ordinary_team",
