@@ -33,15 +33,18 @@ pub(crate) struct BackupState<'a> {
     has_problems: Cell<bool>,
 }
 
+/// A state, its tables, and whether a customer's passwords and tokens stay.
+pub(crate) type StateChoice<'a> = (&'a StateArgs, &'a TableChoice, bool);
+
 /// Opens a state, and runs `work` on it. Prints the notes and problems that come up.
 pub(crate) async fn with_state(
     context: &Context,
     title: &str,
-    (arguments, tables): (&StateArgs, &TableChoice),
+    choice @ (arguments, tables, _): StateChoice<'_>,
     work: impl AsyncFnOnce(&BackupState<'_>) -> Result<(), Fault>,
 ) -> Result<Exit, Fault> {
     let reading = async |api: &dyn ControlApi, stores| {
-        let request = build_request(context, api, (arguments, tables), stores).await?;
+        let request = build_request(context, api, choice, stores).await?;
         Box::pin(mask_draft::check_export(context, api, request.clone())).await?;
         let opened = api.open_export(request).await?;
         opened
@@ -95,7 +98,7 @@ pub(crate) async fn with_state(
 async fn build_request(
     context: &Context,
     api: &dyn ControlApi,
-    (arguments, tables): (&StateArgs, &TableChoice),
+    (arguments, tables, keeps_logins): StateChoice<'_>,
     stores: Vec<String>,
 ) -> Result<v1::OpenExportRequest, Fault> {
     let chosen = arguments.source.resolve(context, api, stores).await?;
@@ -128,18 +131,18 @@ async fn build_request(
         Some(database) if table.is_empty() => vec![database],
         _ => Vec::new(),
     };
-    let strict = if arguments.strict {
-        vec![true.to_string()]
-    } else {
-        Vec::new()
-    };
+    let switch = |is_on: bool| Vec::from_iter(is_on.then(|| true.to_string()));
     let customer = tables
         .customer
         .wire(&context.env)
         .await?
         .unwrap_or_default();
     let options = [
-        ("strict", strict),
+        ("strict", switch(arguments.strict)),
+        (
+            "keep_logins",
+            switch(keeps_logins && !customer.rows.is_empty()),
+        ),
         ("accept", arguments.accept.clone()),
         ("for", customer.rows),
         ("links", customer.links),

@@ -31,7 +31,9 @@ mod values;
 
 pub(crate) use access::{allowed_stores_text, audit_text, caller_text, grants_text, tokens_text};
 pub(crate) use backups::{ChainsView, ExpiryView, ShownChainView};
-pub(crate) use changes::{describe_reach, transactions_text, undo_plan_text, versions_text};
+pub(crate) use changes::{
+    deletions_text, describe_reach, paths_text, transactions_text, undo_plan_text, versions_text,
+};
 pub(crate) use check::{CheckView, DryRunView};
 pub(crate) use cluster::{MembersView, SettingsView, StatusView, WorkersView};
 pub(crate) use connection::{CheckedStoresView, ConnectionsView, ResidencyView};

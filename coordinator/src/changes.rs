@@ -10,7 +10,7 @@ use holdfast_proto::{ChangeQuery, v1};
 use holdfast_types::changes::{
     ChangeBucket, ChangeFilter, ChangeList, ListedTransaction, RowFilter, RowHistory, RowQuery,
 };
-use holdfast_types::{ErrorCode, Fault, MemberName};
+use holdfast_types::{ErrorCode, Fault, MemberName, Timestamp};
 use std::cmp::Reverse;
 
 use self::chains::ChainSearch;
@@ -50,7 +50,7 @@ pub(crate) async fn list_changes(
 ) -> Result<v1::ListChangesResponse, Fault> {
     let parsed = ChangeRequest::read(core, request.scope, continuation)?;
     let limit = read_limit(request.limit, "transactions")?;
-    let filter = ChangeFilter {
+    let mut filter = ChangeFilter {
         kinds: read_kinds(&request.kinds)?,
         rows: RowFilter {
             columns: request.columns,
@@ -73,7 +73,13 @@ pub(crate) async fn list_changes(
     let mut found: Vec<(MemberName, ListedTransaction)> = Vec::new();
     let mut notes = Vec::new();
     let mut kept_until = None;
+    let mut deletions = Vec::new();
+    let mut has_kept_links = false;
     while let Some(mut members) = search.next_chains().await? {
+        if let Some(newest) = members.first().filter(|_| !has_kept_links) {
+            filter.customer.add_kept_links(&newest.kept_links);
+            has_kept_links = true;
+        }
         if !filter.rows.condition.is_empty() {
             for member in &mut members {
                 let connected = member.connect_to(core, &request.source, call::check_restore_into);
@@ -99,6 +105,8 @@ pub(crate) async fn list_changes(
                     .into_iter()
                     .map(|transaction| (member.name().clone(), transaction)),
             );
+            let view = |(database, deletion)| views::deletion(member.name(), database, deletion);
+            deletions.extend(list.deletions.into_iter().map(view));
             notes.extend(list.notes);
             kept_until = kept_until.max(list.kept_until);
         }
@@ -106,6 +114,18 @@ pub(crate) async fn list_changes(
     // The logs of two chains overlap for a moment.
     found.sort_by_key(|(member, transaction)| (Reverse(transaction.rank()), member.clone()));
     found.dedup();
+    deletions.sort_by_key(|own| {
+        (
+            Reverse(own.time.parse::<Timestamp>().ok()),
+            own.table.clone(),
+            own.key.clone(),
+        )
+    });
+    deletions.dedup();
+    if deletions.len() > limit as usize {
+        deletions.truncate(limit as usize);
+        notes.push(format!("only the newest {limit} deletions are listed"));
+    }
     notes.dedup();
     notes.extend(search.finish()?);
     if kept_until.is_some() && parsed.transactions.is_empty() {
@@ -120,6 +140,7 @@ pub(crate) async fn list_changes(
             .collect(),
         buckets: views::buckets(&parsed.scope, &buckets),
         notes,
+        deletions,
         of_customer: !filter.customer.is_empty(),
         kept_until: kept_until.map(|time| time.to_string()).unwrap_or_default(),
         continuation: String::new(),

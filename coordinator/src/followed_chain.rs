@@ -7,6 +7,7 @@ use holdfast_collection::{CollectionStore, DatabaseLog};
 use holdfast_format::{Manifest, Segment};
 use holdfast_ledger::{FollowedDatabase, Job};
 use holdfast_proto::v1;
+use holdfast_types::LogEnd;
 use holdfast_types::{BackupSpec, Fault, JobSpec, MemberName, RelationId, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -172,6 +173,16 @@ impl WatchedLog {
     /// Returns the position before which the collection has every commit.
     pub(crate) fn end(&self) -> u64 {
         self.position.max(self.layer_end)
+    }
+
+    /// Returns the marks of the definitions at the log's end. They are empty if no segment reaches that.
+    pub(crate) async fn read_marks(&self) -> String {
+        let Some(last) = self.last.as_ref().filter(|last| last.id.end == self.end()) else {
+            return String::new();
+        };
+        // The restore itself reports a description that cannot be read.
+        let description = self.log.data(&last.description).await;
+        LogEnd::read_marks(&description.unwrap_or_default())
     }
 
     /// Returns the time that the log has reached, by the server's clock.

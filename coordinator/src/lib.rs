@@ -42,6 +42,7 @@ mod hold_statuses;
 mod job_ids;
 mod job_log;
 mod jobs;
+mod kept_links;
 mod lag_history;
 mod last_commits;
 mod leader_term;

@@ -55,6 +55,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
         (ID_OR_NULL, "schedule follow_job"),
         (SKIP, "lacks_point"),
     ]),
+    ("Deletion", &[(NULL, "name")]),
     ("ExpiredChain", &[]),
     ("ExpiringChain", &[(NULL, "end reason"), (IF_SET, "sheds")]),
     ("Fault", &[(NULL, "hint"), (IF_SET, "kind")]),
@@ -97,7 +98,11 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("ListGrantsResponse", &[]),
     ("LogGap", &[]),
     ("LogWindow", &[(NULL, "complete_until")]),
-    ("ListChangesResponse", &[(NULL, "kept_until"), (SKIP, "buckets continuation of_customer")]),
+    ("ListChangesResponse", &[
+        (NULL, "kept_until"),
+        (IF_SET, "deletions"),
+        (SKIP, "buckets continuation of_customer"),
+    ]),
     ("Member", &[
         (NULL, "locality"),
         // It is redacted for requests, where it may hold a password by mistake.
@@ -159,7 +164,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("TableUndo", &[]),
     ("Transaction", &[(NULL, "id commit since")]),
     ("TypedNote", &[]),
-    ("UndoConflict", &[]),
+    ("UndoConflict", &[(IF_SET, "dependents")]),
     ("UndoPlan", &[(SKIP, "script continuation next_conflicts"), (IF_SET, "extent paths refusal until")]),
     ("Standby", &[(NULL_IF_NEGATIVE, "lag_seconds")]),
     ("StandbyStatus", &[(NULL, "as_of compared_at hindrance blocker")]),

@@ -1,6 +1,8 @@
 //! Undos, lists, restores and exports of one customer, with `--for`.
 
+mod copies;
 mod generated;
+mod next_day;
 
 use holdfast_tests::{Output, Process, ShopServer, assert_ends, eventually};
 
@@ -102,7 +104,7 @@ async fn an_undo_changes_only_one_customer_or_says_what_it_leaves() {
     a_deleted_organisation_comes_back_with_its_address(&teams);
     a_project_comes_back_that_was_made_and_deleted_in_the_period(&teams);
     a_row_that_changes_its_owner_is_a_conflict(&teams);
-    a_guests_comment_is_disputed(&teams);
+    a_guests_comment_comes_back_with_its_task(&teams);
     the_log_shows_a_table_without_a_path(&teams);
     a_condition_says_that_it_undoes_more(&teams);
 }
@@ -143,7 +145,9 @@ fn a_deleted_organisation_comes_back_with_its_address(teams: &Teams) {
     );
 
     let (since, _) = period.split_once(" --until").expect("a period");
-    let undone = teams.undo(&format!("--for organizations.slug=org7 {since}"));
+    let undone = teams.undo(&format!(
+        "--for organizations.slug=org7 --kind all --paths {since}"
+    ));
     for words in [
         "project_id → projects → organizations",
         "holder_id (guessed)",
@@ -166,7 +170,7 @@ fn a_project_comes_back_that_was_made_and_deleted_in_the_period(teams: &Teams) {
         DELETE FROM projects WHERE id IN (41, 42)",
     );
     teams
-        .undo(&format!("--for organizations=1 --kind delete {period}"))
+        .undo(&format!("--for organizations=1 {period}"))
         .assert_ok();
     assert_eq!(
         teams.shop.sql("SELECT id FROM tasks WHERE id > 9000"),
@@ -186,7 +190,7 @@ fn a_row_that_changes_its_owner_is_a_conflict(teams: &Teams) {
     );
     // The second task goes with its project, after the period.
     teams.commit("UPDATE projects SET organization_id = 5 WHERE id = (SELECT project_id FROM tasks WHERE id = 1014)");
-    let options = format!("--for organizations=4 {period}");
+    let options = format!("--for organizations=4 --kind all {period}");
     assert_ends(
         &teams.undo(&options),
         4,
@@ -199,21 +203,11 @@ fn a_row_that_changes_its_owner_is_a_conflict(teams: &Teams) {
     assert_eq!(count_spoilt(), "1004 1014");
 }
 
-fn a_guests_comment_is_disputed(teams: &Teams) {
+fn a_guests_comment_comes_back_with_its_task(teams: &Teams) {
     teams.commit("INSERT INTO comments VALUES (506, 6, 8, 'of a guest')");
-    let options = format!(
-        "--for organizations=6 {}",
-        teams.commit("DELETE FROM tasks WHERE id = 6")
-    );
-    assert_ends(
-        &teams.undo(&options),
-        4,
-        "`--link comments.user_id=` lets task_id decide",
-    );
-    let links = "\u{feff}# guests write in our tasks\r\ncomments.user_id=\r\n";
-    std::fs::write(teams.shop.directory.path("links.txt"), links).expect("a file");
+    let period = teams.commit("DELETE FROM tasks WHERE id = 6");
     teams
-        .undo(&format!("{options} --link-file links.txt"))
+        .undo(&format!("--for organizations=6 {period}"))
         .assert_ok();
     assert_eq!(
         teams
@@ -227,20 +221,24 @@ fn the_log_shows_a_table_without_a_path(teams: &Teams) {
     let of_all = teams
         .commit("UPDATE users SET name = 'all'; INSERT INTO jobs (payload) VALUES ('for all')");
     assert_ends(
-        &teams.undo(&format!("--for organizations=9 {of_all}")),
+        &teams.undo(&format!("--for organizations=9 --kind all {of_all}")),
         0,
         "keep their changes: public.jobs",
     );
     let own = teams.commit(
         "UPDATE users SET name = 'one' WHERE id = 9; INSERT INTO jobs (payload) VALUES ('for one')",
     );
-    let options = format!("--for organizations=9 {own}");
+    let options = format!("--for organizations=9 --kind all {own}");
     assert_ends(
         &teams.undo(&options),
         4,
         "public.jobs is not undone, because it has no path",
     );
-    teams.undo(&format!("{options} --link jobs=")).assert_ok();
+    let links = "\u{feff}# a queue\r\njobs=\r\n";
+    std::fs::write(teams.shop.directory.path("links.txt"), links).expect("a file");
+    teams
+        .undo(&format!("{options} --link-file links.txt"))
+        .assert_ok();
     assert_eq!(teams.shop.sql("SELECT count(*) FROM jobs"), "2");
 }
 
@@ -319,7 +317,7 @@ async fn a_copy_has_one_customer_and_the_parents_that_it_needs() {
 
     teams.commit(
         "INSERT INTO comments VALUES (506, 6, 8, 'of a guest'); INSERT INTO files VALUES (36, 'Principal', 6, 'unknown')
-        CREATE TABLE notes (id int PRIMARY KEY, org_ref int); ALTER TABLE notes OWNER TO app; INSERT INTO notes VALUES (1, 6), (2, 8)
+        CREATE TABLE notes (id int PRIMARY KEY, tenant int); ALTER TABLE notes OWNER TO app; INSERT INTO notes VALUES (1, 6), (2, 8)
         SET LOCAL ROLE app; SELECT lo_from_bytea(0, 'a contract')",
     );
     let refused = teams.restore("partial", "--for organizations=6");
@@ -328,9 +326,8 @@ async fn a_copy_has_one_customer_and_the_parents_that_it_needs() {
         "--for organizations=6 --accept links --accept large-objects",
     );
     for words in [
-        "1 disputed row left out",
         "files.holder_type:Principal=",
-        "`--link notes.org_ref=organizations`",
+        "`--link notes.tenant=organizations`",
         "1 large object",
     ] {
         assert_ends(&refused, 4, words);
@@ -341,18 +338,17 @@ async fn a_copy_has_one_customer_and_the_parents_that_it_needs() {
             count("partial", "users"),
             count("partial", "pg_largeobject_metadata")
         ],
-        ["3", "0"]
+        ["4", "0"]
     );
-    let links = "--link comments.user_id= --link files.holder_type:Principal=users --link notes.org_ref=organizations";
+    let links = "--link files.holder_type:Principal=users --link notes.tenant=organizations";
     let whole = teams.restore(
         "whole",
-        &format!("--for organizations=6 {links} --accept large-objects --accept other-customers"),
+        &format!("--for organizations=6 {links} --accept large-objects"),
     );
-    assert_ends(&whole, 0, "rows of other customers are in the copy");
-    // The guest needs the own organisation, and that needs its owner.
+    assert_ends(&whole, 0, "3 rows and 1 placeholder of public.users");
     assert_eq!(
         ["comments", "files", "notes", "users", "projects"].map(|table| count("whole", table)),
-        ["21", "4", "1", "5", "3"]
+        ["21", "4", "1", "4", "3"]
     );
 }
 
@@ -459,7 +455,7 @@ async fn trees_moves_and_the_rows_of_users_are_whole_or_named() {
         1,
         "2 rows have such a value",
     );
-    let copied = teams.restore("third", "--for projects=3 --link devices.user_id=users");
+    let copied = teams.restore("third", "--for projects=3 --link users.id=issues.user_id");
     assert_ends(&copied, 0, "issues.priority_id");
     assert_eq!(list("third", "devices"), "3");
 
@@ -469,7 +465,7 @@ async fn trees_moves_and_the_rows_of_users_are_whole_or_named() {
         DELETE FROM devices WHERE id = 1; DELETE FROM users WHERE id = 1",
     );
     let undone = accept("nested set", |more| {
-        teams.undo(&format!("--for projects=1 {deletion} {more}"))
+        teams.undo(&format!("--for projects=1 --kind all {deletion} {more}"))
     });
     assert_ends(
         &undone,
@@ -484,7 +480,7 @@ async fn trees_moves_and_the_rows_of_users_are_whole_or_named() {
     let moving = teams
         .commit("UPDATE issues SET project_id = 1 WHERE id = 3; DELETE FROM notes WHERE id = 3");
     accept("public.notes: 1 row not undone", |more| {
-        teams.undo(&format!("--for projects=3 {moving} {more}"))
+        teams.undo(&format!("--for projects=3 --kind all {moving} {more}"))
     });
     assert_eq!(list("shop", "notes"), "1");
 }
@@ -497,11 +493,13 @@ async fn a_join_table_without_a_key_and_a_changed_owner_are_named() {
     ))
     .await;
     let period = teams.commit("DELETE FROM labels\nUPDATE users SET name = 'erased'");
-    let undone = teams.undo(&format!("--for projects=3 {period}"));
+    let undone = teams.undo(&format!("--for projects=3 --kind all {period}"));
     assert_ends(&undone, 4, "`--link users.active_project_id=projects`");
     // Nothing changed the table just outside the period, so its complete points are exact.
     teams
-        .undo(&format!("--for projects=3 --table labels {period}"))
+        .undo(&format!(
+            "--for projects=3 --kind all --table labels {period}"
+        ))
         .assert_ok();
     assert_eq!(teams.shop.sql("TABLE labels"), "3|a");
 

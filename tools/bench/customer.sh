@@ -29,7 +29,7 @@ start_follower
 since=$(date -u +%FT%T.%NZ)
 run_sql "DELETE FROM organizations WHERE id = 42; UPDATE tasks SET title = 'done' WHERE id % 401 = 0"
 "$holdfast" point add deleted stored/followed >/dev/null 2>&1
-measure 'undo of one customer' "$holdfast" undo stored/followed --for organizations=42 --since "$since" --to $shop --yes
+measure 'undo of one customer' "$holdfast" undo stored/followed --for organizations=42 --kind all --since "$since" --to $shop --yes
 [ "$(run_sql 'SELECT count(*) FROM comments')" = $((2 * tasks)) ]
 
 stop_follower

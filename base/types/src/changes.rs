@@ -6,7 +6,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::added::is_default;
-use crate::customer::Customer;
+use crate::customer::{Customer, Deletion};
 use crate::error::Fault;
 use crate::lsn::Lsn;
 use crate::source::DatabaseName;
@@ -444,6 +444,9 @@ pub struct ChangeBucket {
 pub struct ChangeList {
     /// In no order.
     pub transactions: Vec<ListedTransaction>,
+    /// What the filter's customer has deleted, in no order.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub deletions: Vec<(DatabaseName, Deletion)>,
     /// Oldest first.
     pub buckets: Vec<ChangeBucket>,
     /// What the list may lack.

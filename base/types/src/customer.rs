@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::Fault;
 pub use crate::options::Customer;
+use crate::time::Timestamp;
 
 /// The length limit of all rows and links of one request, in bytes.
 const MAX_BYTES: usize = 256 << 10;
@@ -38,6 +39,8 @@ pub struct TypedLink {
     pub type_value: Option<String>,
     /// `None` stops the link.
     pub parent: Option<TypedName>,
+    /// Whether it begins with `?`, and so is skipped if the database lacks its tables or columns.
+    pub is_optional: bool,
 }
 
 /// The parsed form of a [`Customer`].
@@ -60,7 +63,66 @@ pub struct TablePath {
     pub is_guessed: bool,
 }
 
+/// What a customer has deleted: a row, with all that went with it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deletion {
+    /// The top row's `schema.table`.
+    pub table: String,
+    /// Its key, such as `id=7`.
+    pub key: String,
+    /// Its name or title. Empty if it has none.
+    pub name: String,
+    /// The number of such top rows. Many that were deleted together are one deletion.
+    pub top_rows: u64,
+    /// The number of other rows that went with them.
+    pub dependents: u64,
+    /// The number of its transactions.
+    pub transactions: u64,
+    /// The times of the first of them, and of the last.
+    pub times: [Timestamp; 2],
+}
+
+/// Reads a link from each line. A line may also be pasted from a message, as in `--link 'jobs='`.
+///
+/// # Errors
+/// `InvalidArgument`, with the number of a malformed line.
+pub fn read_link_file(text: &str) -> Result<Vec<String>, Fault> {
+    let mut links = Vec::new();
+    for (line, number) in text.lines().zip(1..) {
+        let is_comment = |(place, _): &(usize, &str)| {
+            let before = &line[..*place];
+            before.matches('"').count() % 2 == 0
+                && before.chars().next_back().is_none_or(char::is_whitespace)
+        };
+        let comment = line.match_indices('#').find(is_comment);
+        let end = comment.map_or(line.len(), |(place, _)| place);
+        let link = line[..end].trim().trim_matches('`');
+        let mut options = ["--link ", "--link="].into_iter();
+        let link = options
+            .find_map(|option| link.strip_prefix(option))
+            .unwrap_or(link);
+        let link = link.trim().trim_matches(['\'', '‘', '’']);
+        if !link.is_empty() {
+            TypedLink::read(link).map_err(|fault| fault.context(format!("line {number}")))?;
+            links.push(link.to_owned());
+        }
+    }
+    Ok(links)
+}
+
 impl Customer {
+    /// Adds the links of a file that a source keeps. They come first, so that the request's own override them. They
+    /// are optional, because the file may be newer or older than the state that is read.
+    pub fn add_kept_links(&mut self, file: &str) {
+        if !self.is_empty() {
+            let kept = read_link_file(file).unwrap_or_default();
+            let kept = kept
+                .iter()
+                .map(|link| format!("?{}", link.trim_start_matches('?')));
+            self.links.splice(..0, kept);
+        }
+    }
+
     /// Whether it has neither rows nor links.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -141,6 +203,7 @@ impl TypedLink {
     pub fn read(text: &str) -> Result<Self, Fault> {
         let mut reader = TextReader(text);
         let mut read = || {
+            let is_optional = reader.skip('?');
             let child = reader.read_name()?;
             let mut type_value = None;
             if reader.skip(':') {
@@ -155,6 +218,7 @@ impl TypedLink {
                 child,
                 type_value,
                 parent,
+                is_optional,
             })
         };
         read().ok_or_else(|| {
@@ -287,6 +351,18 @@ mod tests {
         for text in ["jobs", "a.b=c=d", "a.b:=c"] {
             assert!(TypedLink::read(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_file_may_have_comments_and_pasted_options() {
+        let text =
+            "# shared\r\n\r\n\tjobs= # a queue\r\n`--link 'a(b,c)=d'`\n--link=a.b=c\n\"x #\".y=z";
+        assert_eq!(
+            read_link_file(text).expect("links"),
+            ["jobs=", "a(b,c)=d", "a.b=c", "\"x #\".y=z"]
+        );
+        let fault = read_link_file("jobs=\nnotes.org -> orgs").expect_err("an arrow");
+        assert!(fault.message.contains("line 2"), "{fault}");
     }
 
     #[test]

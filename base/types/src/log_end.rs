@@ -20,9 +20,20 @@ pub struct LogEnd {
     /// The snapshot under which the log's last segment describes the database. Empty: there is none.
     #[serde(default)]
     pub snapshot: String,
+    /// The marks of the definitions under that snapshot, as JSON. Empty: they are unknown.
+    #[serde(default)]
+    pub marks: String,
 }
 
 impl LogEnd {
+    /// Takes the marks from a segment's description. The rest has the passwords of roles, and is not sent around.
+    #[must_use]
+    pub fn read_marks(description: &[u8]) -> String {
+        let description = serde_json::from_slice(description).unwrap_or(serde_json::Value::Null);
+        let marks = description.pointer("/schema/marks");
+        marks.map(ToString::to_string).unwrap_or_default()
+    }
+
     /// Takes the snapshot from a segment's details. The rest may have values of rows, and is not sent around.
     #[must_use]
     pub fn read_snapshot(details: &[u8]) -> String {

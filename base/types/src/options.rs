@@ -13,6 +13,7 @@ pub use self::declaration::{JobOption, Options};
 pub use self::value::ValueKind;
 use crate::added::is_default;
 use crate::alert_rule::AlertRule;
+use crate::customer::read_link_file;
 use crate::error::Fault;
 use crate::exclusions::read_patterns;
 use crate::log::MIN_RECOVERY_POINT;
@@ -59,6 +60,8 @@ options! {
         prove_limit_mib: Option<u32> as Number { needs_schedule: true },
         /// PostgreSQL: alert if a transaction changes more of a table, or a burst deletes more (10000, 20%)
         alert_rows: Option<AlertRule> as Alert {},
+        /// PostgreSQL: keep these links with the backups, one on each line, for every request about one customer
+        link_file: String as Document { is_recorded: true, check: check_links },
         /// The masked copy that a schedule keeps fresh.
         refresh: Refresh,
     }
@@ -108,6 +111,8 @@ options! {
         replace: bool as Switch {},
         /// The only customer whose rows are restored.
         customer: Customer,
+        /// PostgreSQL: an export of one customer keeps its people's logins and its tokens, as a restore does
+        keep_logins: bool as Switch {},
         /// PostgreSQL: mask the rows by these rules; each column needs one, and an empty file gives a draft
         mask: Option<String> as Mask {},
         /// PostgreSQL: run this SQL in the restored database, before that takes its name
@@ -217,6 +222,11 @@ options! {
 
 fn check_tables(patterns: &[String]) -> Result<(), Fault> {
     read_patterns(patterns, 3, "tables").map(drop)
+}
+
+fn check_links(files: &[String]) -> Result<(), Fault> {
+    let mut files = files.iter();
+    files.try_for_each(|text| read_link_file(text).map(drop))
 }
 
 fn check_recovery_point(values: &[String]) -> Result<(), Fault> {

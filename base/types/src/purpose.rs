@@ -76,7 +76,9 @@ impl UndoExtent {
     #[must_use]
     pub fn of(undo: &Undo) -> Self {
         match (undo.commit, &undo.part) {
-            (Some(_), _) | (None, UndoPart::Transactions(_)) => Self::Transactions,
+            (Some(_), _) | (None, UndoPart::Transactions(_) | UndoPart::Deletions) => {
+                Self::Transactions
+            }
             (None, UndoPart::Whole) => Self::Period,
             (None, UndoPart::DroppedColumns(_)) => Self::DroppedColumns,
         }

@@ -23,7 +23,7 @@ use crate::source::TableName;
 use crate::spec::{BackupSpec, ExpireSpec, JobSpec, VerifySpec};
 use crate::standby::{OldServer, Promotion, Standby};
 use crate::test_sample::TestSample;
-use crate::undo::{LaterChain, Undo};
+use crate::undo::{LaterChain, Undo, UndoPart};
 use crate::units::Millis;
 
 /// A [`JobSpec`]. Add variants only at the end, because their order is part of the encoding.
@@ -112,8 +112,10 @@ impl StoredOptions {
     /// Returns whether the release before cannot decode it.
     fn is_new(&self) -> bool {
         use StoredOption::{Accept, Named, OldServer, PrivateServer};
-        let mut entries = self.0.iter();
-        entries.any(|entry| matches!(entry, Accept(_) | OldServer(_) | PrivateServer | Named(..)))
+        self.0.iter().any(|entry| match entry {
+            StoredOption::Undo(undo) => undo.part == UndoPart::Deletions,
+            _ => matches!(entry, Accept(_) | OldServer(_) | PrivateServer | Named(..)),
+        })
     }
 }
 

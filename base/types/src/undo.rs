@@ -105,6 +105,8 @@ pub enum UndoPart {
     Transactions(TransactionChoice),
     /// The loss of the values of these columns.
     DroppedColumns(Vec<String>),
+    /// The transactions that deleted the customer's rows.
+    Deletions,
 }
 
 /// The changes to undo in one database, and how.
@@ -142,6 +144,7 @@ impl fmt::Display for Undo {
             (None, UndoPart::Whole) => write!(f, "UNDO CHANGES {period}")?,
             // A condition has values, which not everybody may see who sees a job.
             (None, UndoPart::Transactions(_)) => write!(f, "UNDO CHOSEN TRANSACTIONS {period}")?,
+            (None, UndoPart::Deletions) => write!(f, "UNDO DELETIONS {period}")?,
             (None, UndoPart::DroppedColumns(names)) => {
                 write!(f, "UNDO DROP COLUMN {}", names.join(", "))?
             }
@@ -189,6 +192,9 @@ pub struct Conflict {
     /// Whether only the columns in the reason keep a later value, and the others are set back.
     #[serde(default)]
     pub is_merged: bool,
+    /// The number of other rows that cannot come back without it.
+    #[serde(default)]
+    pub dependents: u64,
 }
 
 /// What an undo would do to the live rows as they are now.

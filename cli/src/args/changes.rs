@@ -3,7 +3,6 @@
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args, ValueHint};
 use holdfast_types::AsOf;
-use holdfast_types::changes::ChangeKind;
 use holdfast_types::transaction_list::TransactionList;
 use holdfast_types::undo::OnConflict;
 
@@ -38,9 +37,9 @@ pub struct ScopeArgs {
 #[derive(Debug, Args)]
 pub struct FilterArgs {
     /// Only transactions with changes of this kind: insert, update, delete, truncate or schema; may be
-    /// repeated
+    /// repeated. With --for, `all` takes every change, and not only the deletions
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
-    pub kind: Vec<ChangeKind>,
+    pub kind: Vec<String>,
     /// Only transactions with at least this many such rows, truncations and dropped tables
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     pub min_rows: u64,
@@ -51,15 +50,6 @@ pub struct FilterArgs {
     /// "price = old.price * 100"
     #[arg(long = "where", value_name = "CONDITION", value_parser = NonEmptyStringValueParser::new())]
     pub condition: Option<String>,
-}
-
-impl FilterArgs {
-    pub(crate) fn list_kinds(&self) -> Vec<String> {
-        self.kind
-            .iter()
-            .map(|kind| kind.as_str().to_owned())
-            .collect()
-    }
 }
 
 /// Arguments of `changes`.
@@ -76,7 +66,7 @@ pub struct ChangesArgs {
     /// Show the versions of one row of --table; repeat for each column of its key
     #[arg(long, value_name = "COLUMN=VALUE", requires = "table", conflicts_with_all = ["kind", "min_rows", "column", "largest", "transaction", "for"])]
     pub key: Vec<String>,
-    /// The most transactions or versions to show
+    /// The most transactions or versions to show, up to 1000
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub limit: u32,
     /// A server that evaluates --where, or shows rare types for --key. A cluster asks the source
@@ -106,6 +96,9 @@ pub struct UndoArgs {
     pub filter: FilterArgs,
     #[command(flatten)]
     pub customer: CustomerArgs,
+    /// With --for: show how each table belongs to the customer
+    #[arg(long, requires = "for")]
+    pub paths: bool,
     /// What to do if rows were changed again since: merge, stop, skip or overwrite
     #[arg(long, value_name = "WHAT", default_value = "merge")]
     pub on_conflict: OnConflict,

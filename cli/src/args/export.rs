@@ -77,8 +77,14 @@ pub enum ExportFormat {
 #[derive(Debug, Args)]
 pub struct ExportArgs {
     /// The file or directory to create; - is standard output
-    #[arg(long, short = 'o', short_alias = 'f', alias = "file", value_name = "PATH", value_hint = ValueHint::AnyPath)]
-    pub output: String,
+    #[arg(long, short = 'o', short_alias = 'f', alias = "file", value_name = "PATH", value_hint = ValueHint::AnyPath, required_unless_present = "dry_run")]
+    pub output: Option<String>,
+    /// Write nothing: only check the choice, such as the links of a customer, and show the notes
+    #[arg(long)]
+    pub dry_run: bool,
+    /// With --for: keep the customer's own passwords and tokens, and the owners, privileges and roles
+    #[arg(long, requires = "for")]
+    pub keep_logins: bool,
     /// Default: plain for *.sql, csv for *.csv, custom for *.dump and -, and otherwise directory
     #[arg(long, short = 'F')]
     pub format: Option<ExportFormat>,

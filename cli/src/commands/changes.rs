@@ -9,7 +9,7 @@ use crate::args::ChangesArgs;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::one_shot::LOCAL_SOURCE;
-use crate::views::{describe_reach, transactions_text, versions_text};
+use crate::views::{deletions_text, describe_reach, transactions_text, versions_text};
 
 pub(super) async fn run(context: &Context, arguments: ChangesArgs) -> Result<Exit, Fault> {
     if let Some(server) = &arguments.server {
@@ -55,7 +55,7 @@ async fn show(
     }
     let request = v1::ListChangesRequest {
         scope: Some(scope.clone()),
-        kinds: arguments.filter.list_kinds(),
+        kinds: arguments.filter.kind.clone(),
         min_rows: arguments.filter.min_rows,
         columns: arguments.filter.column.clone(),
         condition: arguments.filter.condition.clone().unwrap_or_default(),
@@ -66,7 +66,19 @@ async fn show(
         customer: arguments.customer.wire(&context.env).await?,
     };
     let list = list_changes(api, request).await?;
-    output.result(&list, || transactions_text(&list));
+    let filter = &arguments.filter;
+    let is_plain = filter.kind.is_empty()
+        && filter.column.is_empty()
+        && filter.condition.is_none()
+        && filter.min_rows == 0;
+    let newest = list
+        .deletions
+        .first()
+        .filter(|_| is_plain && !arguments.largest && scope.transaction.is_empty());
+    output.result(&list, || match newest {
+        Some(_) => deletions_text(&list.deletions),
+        None => transactions_text(&list),
+    });
     for note in &list.notes {
         output.note(format!("note: {note}"));
     }
@@ -75,6 +87,13 @@ async fn show(
         && scope.transaction.is_empty()
     {
         output.note(format!("note: {reach}"));
+    }
+    if let Some(v1::Deletion { since, until, .. }) = newest {
+        output.note(format!(
+            "note: `holdfast undo` brings back all of this, or only the newest with --since {since} --until {until}"
+        ));
+        output.note("note: --kind all lists the customer's transactions");
+        return Ok(Exit::Ok);
     }
     if list.of_customer && !list.transactions.is_empty() {
         output.note("note: the counts are of whole transactions, with any rows of other customers");

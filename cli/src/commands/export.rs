@@ -20,15 +20,20 @@ keeps rows that violate a constraint, and finds functions that rely on the searc
 const MAX_NAME_BYTES: usize = 200;
 
 pub(super) async fn run(context: &Context, arguments: ExportArgs) -> Result<Exit, Fault> {
-    let format = choose_format(&arguments)?;
+    let choice = (&arguments.state, &arguments.tables, arguments.keep_logins);
+    let Some(path) = arguments.output.as_deref().filter(|_| !arguments.dry_run) else {
+        return with_state(context, "EXPORT", choice, check).await;
+    };
+    let format = choose_format(&arguments, path)?;
     let tables = &arguments.tables.table;
     let is_one_table = matches!(tables.as_slice(), [only] if !only.ends_with('*'));
     let is_directory =
         format == ExportFormat::Directory || format == ExportFormat::Csv && !is_one_table;
-    let mut output = ExportOutput::create(&context.env, &arguments.output, is_directory)?;
-    let needs_roles = format != ExportFormat::Csv && tables.is_empty() && !output.is_stream();
-    let beside =
-        needs_roles.then(|| format!("{}.roles.sql", arguments.output.trim_end_matches('/')));
+    let mut output = ExportOutput::create(&context.env, path, is_directory)?;
+    let may_have_roles = arguments.tables.customer.rows.is_empty() || arguments.keep_logins;
+    let needs_roles =
+        may_have_roles && format != ExportFormat::Csv && tables.is_empty() && !output.is_stream();
+    let beside = needs_roles.then(|| format!("{}.roles.sql", path.trim_end_matches('/')));
     let roles_path = arguments.roles.clone().or(beside);
     let mut roles = roles_path
         .as_ref()
@@ -85,10 +90,9 @@ pub(super) async fn run(context: &Context, arguments: ExportArgs) -> Result<Exit
         output.finish().await?;
         state.export.progress.finish();
         let mut text = format!(
-            "exported database {} as of {} to {}",
+            "exported database {} as of {} to {path}",
             state.database,
-            state.as_of(),
-            arguments.output
+            state.as_of()
         );
         text.extend(
             roles_path
@@ -98,7 +102,7 @@ pub(super) async fn run(context: &Context, arguments: ExportArgs) -> Result<Exit
         if is_stream {
             context.output.note(text);
         } else {
-            let document = serde_json::json!({ "database": state.database, "as_of": state.as_of(), "output": arguments.output, "roles": roles_path });
+            let document = serde_json::json!({ "database": state.database, "as_of": state.as_of(), "output": path, "roles": roles_path });
             context.output.result(&document, || text);
         }
         if matches!(format, ExportFormat::Directory | ExportFormat::Custom) {
@@ -106,25 +110,29 @@ pub(super) async fn run(context: &Context, arguments: ExportArgs) -> Result<Exit
         }
         Ok(())
     };
-    with_state(
-        context,
-        "EXPORT",
-        (&arguments.state, &arguments.tables),
-        exporting,
-    )
-    .await
+    with_state(context, "EXPORT", choice, exporting).await
+}
+
+/// Selects the state, which fails as an export would.
+async fn check(state: &BackupState<'_>) -> Result<(), Fault> {
+    state.until_stopped(Contents::fetch(&state.export)).await?;
+    state.export.notes.add(format!(
+        "database {} can be exported; nothing was written",
+        state.database
+    ));
+    Ok(())
 }
 
 /// Returns the export's format. Fails if another option conflicts with the format.
-fn choose_format(arguments: &ExportArgs) -> Result<ExportFormat, Fault> {
-    let ending = Path::new(&arguments.output)
+fn choose_format(arguments: &ExportArgs, path: &str) -> Result<ExportFormat, Fault> {
+    let ending = Path::new(path)
         .extension()
         .map(|extension| extension.to_string_lossy().to_lowercase());
     let format = arguments.format.unwrap_or(match ending.as_deref() {
         Some("sql") => ExportFormat::Plain,
         Some("csv") => ExportFormat::Csv,
         Some("dump") => ExportFormat::Custom,
-        _ if arguments.output == "-" => ExportFormat::Custom,
+        _ if path == "-" => ExportFormat::Custom,
         _ => ExportFormat::Directory,
     });
     let is_archive = matches!(format, ExportFormat::Directory | ExportFormat::Custom);
@@ -137,7 +145,7 @@ fn choose_format(arguments: &ExportArgs) -> Result<ExportFormat, Fault> {
     if arguments.spreadsheet_safe && format != ExportFormat::Csv {
         return Err(Fault::invalid("--spreadsheet-safe is an option of CSV"));
     }
-    if arguments.output == "-" && format != ExportFormat::Csv && std::io::stdout().is_terminal() {
+    if path == "-" && format != ExportFormat::Csv && std::io::stdout().is_terminal() {
         return Err(
             Fault::invalid("an archive or a script is not written to a terminal")
                 .hint("name a file, or pipe it into a program"),

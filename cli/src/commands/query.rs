@@ -42,7 +42,7 @@ pub(super) async fn run(context: &Context, mut arguments: QueryArgs) -> Result<E
     let exit = with_state(
         context,
         "QUERY",
-        (&arguments.state, &arguments.tables),
+        (&arguments.state, &arguments.tables, true),
         querying,
     )
     .await?;
@@ -110,7 +110,7 @@ pub(super) async fn open(context: &Context, arguments: OpenArgs) -> Result<Exit,
     with_state(
         context,
         "OPEN",
-        (&arguments.state, &arguments.tables),
+        (&arguments.state, &arguments.tables, true),
         opening,
     )
     .await

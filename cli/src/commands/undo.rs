@@ -5,7 +5,7 @@ use holdfast_client::changes::{
 };
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::server_address::MAINTENANCE;
-use holdfast_types::{Fault, UndoExtent};
+use holdfast_types::Fault;
 use std::io::{Write, stdout};
 
 use crate::args::UndoArgs;
@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::follow::{announce, follow_to_end};
 use crate::one_shot::LOCAL_SOURCE;
-use crate::views::undo_plan_text;
+use crate::views::{paths_text, undo_plan_text};
 
 const NO_CLUSTER_HINT: &str = "to undo without a cluster, name the collection and the server: --to postgres://ROLE@HOST/DATABASE";
 
@@ -74,7 +74,7 @@ async fn plan_and_submit(
         into_db: arguments.into_db.clone().unwrap_or_default(),
         script: arguments.sql.is_some(),
         other_database: Some(arguments.other_database),
-        kinds: arguments.filter.list_kinds(),
+        kinds: arguments.filter.kind.clone(),
         min_rows: arguments.filter.min_rows,
         columns: arguments.filter.column.clone(),
         condition: arguments.filter.condition.clone().unwrap_or_default(),
@@ -83,7 +83,9 @@ async fn plan_and_submit(
         conflicts_after: arguments.all_conflicts.then_some(0),
     };
     let mut plan = plan_undo(api, request.clone()).await?;
-    check_release(&request, &plan)?;
+    if arguments.paths {
+        output.note(paths_text(&plan.paths) + "\n");
+    }
     let will_run = arguments.yes && plan.refusal.is_none() && !is_empty_plan(&plan);
     // Standard output has one document: the script, the job, or else the plan.
     if arguments.sql.as_deref() == Some("-") || will_run && output.is_json() {
@@ -112,19 +114,6 @@ async fn plan_and_submit(
     let job = submitted.job;
     announce(context, submitted, arguments.detach);
     Ok(Progress::Submitted(job))
-}
-
-/// Refuses the plan of a cluster that has ignored options, and so would undo the whole period.
-fn check_release(request: &v1::UndoRequest, plan: &v1::UndoPlan) -> Result<(), Fault> {
-    let lists = [&request.kinds, &request.columns, &request.dropped_columns];
-    let is_narrowed = lists.iter().any(|list| !list.is_empty())
-        || request.min_rows > 0
-        || !request.condition.is_empty();
-    if is_narrowed && plan.extent() == UndoExtent::Period {
-        let message = "the cluster's release cannot undo a part of a period; nothing was changed";
-        return Err(Fault::unsupported(message).hint("upgrade it, or undo without it by --to"));
-    }
-    Ok(())
 }
 
 async fn write_script(context: &Context, path: &str, script: String) -> Result<(), Fault> {

@@ -1,8 +1,9 @@
 //! Transactions, the versions of a row, and the plan of an undo.
 
 use holdfast_client::changes::{
-    count_conflicts, describe_action, describe_chosen, describe_column, describe_lock_time,
-    describe_object_change, describe_outcome, describe_shortfall, is_empty_plan, is_of_columns,
+    count_unlisted_conflicts, describe_action, describe_chosen, describe_column, describe_conflict,
+    describe_deleted_row, describe_lock_time, describe_object_change, describe_outcome,
+    describe_shortfall, is_empty_plan, is_of_columns,
 };
 use holdfast_client::{Zone, v1};
 use holdfast_types::printable;
@@ -53,6 +54,21 @@ pub(crate) fn transactions_text(list: &v1::ListChangesResponse) -> String {
         };
     }
     list_transactions(&list.transactions)
+}
+
+/// Shows what a customer has deleted.
+pub(crate) fn deletions_text(deletions: &[v1::Deletion]) -> String {
+    let mut table = Table::new(&["time", "table", "deleted", "rows with it", "transactions"]);
+    for deletion in deletions {
+        table.row([
+            show_time(&deletion.time),
+            deletion.table.clone(),
+            describe_deleted_row(deletion),
+            nonzero(deletion.dependents),
+            deletion.transactions.to_string(),
+        ]);
+    }
+    table.to_string()
 }
 
 /// Says where the collected changes end. The text of an empty list has that already.
@@ -199,7 +215,7 @@ fn describe_sample(sample: &v1::RowChange) -> String {
 }
 
 /// Shows how each table belongs to a customer.
-fn list_paths(paths: &[v1::TablePath]) -> String {
+pub(crate) fn paths_text(paths: &[v1::TablePath]) -> String {
     let (unlinked, linked): (Vec<_>, Vec<_>) =
         paths.iter().partition(|table| table.path.is_empty());
     let mut table = Table::new(&["table", "belongs to the customer by"]);
@@ -233,11 +249,27 @@ pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
         }
         None => format!("undo of a period, in database {database}"),
     }];
+    let shortfalls = plan.shortfalls.iter().map(|shortfall| {
+        format!(
+            "SHORTFALL {}: {}",
+            shortfall.names.join(", "),
+            describe_shortfall(shortfall)
+        )
+    });
+    let obstacles = plan
+        .blockers
+        .iter()
+        .map(|blocker| format!("BLOCKS: {blocker}"))
+        .chain(shortfalls);
+    parts.push(
+        obstacles
+            .map(|line| printable(&line))
+            .collect::<Vec<_>>()
+            .join("\n"),
+    );
+    parts.push(list_conflicts(plan));
     if !plan.chosen.is_empty() {
         parts.push(list_transactions(&plan.chosen));
-    }
-    if !plan.paths.is_empty() {
-        parts.push(list_paths(&plan.paths));
     }
     if !plan.statements.is_empty() {
         let statements = plan.statements.iter();
@@ -265,51 +297,37 @@ pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
             ]);
         }
     }
-    let mut conflicts = Table::new(&["conflict in", "row", "reason", "then"]);
-    for conflict in &plan.conflicts {
-        conflicts.row([
-            conflict.table.clone(),
-            conflict.key.clone(),
-            conflict.reason.clone(),
-            describe_outcome(conflict).to_owned(),
-        ]);
-    }
-    parts.extend(
-        [counts, samples, conflicts]
-            .into_iter()
-            .filter(|table| !table.is_empty())
-            .map(|table| table.to_string()),
-    );
-    let lock_time = describe_lock_time(plan);
-    let unlisted = count_conflicts(plan).saturating_sub(plan.conflicts.len() as u64);
+    let tables = [counts, samples]
+        .into_iter()
+        .filter(|table| !table.is_empty());
+    parts.extend(tables.map(|table| table.to_string()));
     let mut lines = Vec::new();
-    if unlisted > 0 {
-        lines.push(format!(
-            "{unlisted} more conflicts are not listed: --all-conflicts lists all, \
-             also after the undo"
-        ));
-    }
     if is_empty_plan(plan) && plan.shortfalls.is_empty() && plan.blockers.is_empty() {
         lines.push("nothing to undo: every row is as it was before".to_owned());
     }
-    for note in plan.notes.iter().chain(&lock_time) {
+    for note in plan.notes.iter().chain(&describe_lock_time(plan)) {
         lines.push(format!("note: {}", printable(note)));
     }
-    for shortfall in &plan.shortfalls {
-        let line = format!(
-            "{}: {}",
-            shortfall.names.join(", "),
-            describe_shortfall(shortfall)
-        );
-        lines.push(format!("SHORTFALL {}", printable(&line)));
-    }
-    for blocker in &plan.blockers {
-        lines.push(format!("BLOCKS: {}", printable(blocker)));
-    }
-    if !lines.is_empty() {
-        parts.push(lines.join("\n"));
-    }
+    parts.push(lines.join("\n"));
+    parts.retain(|part| !part.is_empty());
     parts.join("\n\n")
+}
+
+fn list_conflicts(plan: &v1::UndoPlan) -> String {
+    let mut table = Table::new(&["conflict in", "row", "reason", "then"]);
+    for conflict in &plan.conflicts {
+        table.row([
+            conflict.table.clone(),
+            conflict.key.clone(),
+            describe_conflict(conflict),
+            describe_outcome(conflict).to_owned(),
+        ]);
+    }
+    let mut parts = Vec::from_iter((!table.is_empty()).then(|| table.to_string()));
+    if let unlisted @ 1.. = count_unlisted_conflicts(plan) {
+        parts.push(format!("{unlisted} more conflicts are not listed: --all-conflicts lists all, also after the undo"));
+    }
+    parts.join("\n")
 }
 
 #[cfg(test)]

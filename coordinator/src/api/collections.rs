@@ -1,5 +1,6 @@
 //! Client views of collections. Any node reads them directly from the collections.
 
+use crate::kept_links;
 use futures::FutureExt;
 use futures::future::try_join3;
 use futures::{StreamExt, TryStreamExt};
@@ -153,7 +154,10 @@ const READ_AHEAD: usize = 16;
 
 /// A manifest's options, safe to print: another program may have written the collection.
 fn options_of(manifest: &Manifest) -> BTreeMap<String, String> {
-    let options = manifest.options.iter();
+    let options = manifest
+        .options
+        .iter()
+        .filter(|(name, _)| *name != kept_links::OPTION);
     options
         .map(|(name, value)| (printable(name), printable(value)))
         .collect()

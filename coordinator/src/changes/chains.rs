@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::request::ChangeRequest;
 use crate::core::Core;
 use crate::encryption::OpenChain;
+use crate::kept_links;
 use crate::stored_location::for_worker;
 use crate::submit::{catch_up, identify};
 use crate::worker_requests::member_checks::no_leader;
@@ -37,6 +38,8 @@ pub(crate) struct ChainMember {
     /// The system id of its server.
     server: Option<u64>,
     is_only_member: bool,
+    /// The file of links that its source keeps.
+    pub(crate) kept_links: String,
 }
 
 impl ChainMember {
@@ -319,6 +322,7 @@ impl<'a> ChainSearch<'a> {
                 start: summary.start.wall,
                 server: identity.map(|identity| identity.system_id),
                 is_only_member: newest.members.len() == 1,
+                kept_links: kept_links::find(core, chain),
             });
         }
         Ok(members)

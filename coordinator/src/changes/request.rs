@@ -110,8 +110,16 @@ fn read_transactions(text: &str) -> Result<Vec<TransactionId>, Fault> {
     Ok(ids.into_iter().collect())
 }
 
+/// Returns no kinds for `all`.
 pub(crate) fn read_kinds(kinds: &[String]) -> Result<Vec<ChangeKind>, Fault> {
-    kinds.iter().map(|kind| kind.parse()).collect()
+    if kinds.iter().any(|kind| kind.eq_ignore_ascii_case("all")) {
+        return Ok(Vec::new());
+    }
+    let name_all = |fault: Fault| fault.hint("use insert, update, delete, truncate, schema or all");
+    kinds
+        .iter()
+        .map(|kind| kind.parse().map_err(name_all))
+        .collect()
 }
 
 impl ChangeRequest {

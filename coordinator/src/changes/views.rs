@@ -4,6 +4,7 @@ use holdfast_proto::v1;
 use holdfast_types::changes::{
     ChangeBucket, ChangeScope, ListedTransaction, RowDifference, TransactionId,
 };
+use holdfast_types::customer::Deletion;
 use holdfast_types::undo::UndoPlan;
 use holdfast_types::{MemberName, Timestamp};
 
@@ -46,6 +47,23 @@ pub(crate) fn transaction(member: &MemberName, listed: &ListedTransaction) -> v1
         database: listed.database.clone(),
         tables: tables.collect(),
         schema_changes: objects.collect(),
+    }
+}
+
+pub(super) fn deletion(member: &MemberName, database: String, deletion: Deletion) -> v1::Deletion {
+    let [first, last] = deletion.times;
+    v1::Deletion {
+        member: member.to_string(),
+        database,
+        table: deletion.table,
+        key: deletion.key,
+        name: deletion.name,
+        top_rows: deletion.top_rows,
+        dependents: deletion.dependents,
+        transactions: deletion.transactions,
+        time: first.to_string(),
+        since: Timestamp::from_micros(first.as_micros().saturating_sub(1)).to_string(),
+        until: last.to_string(),
     }
 }
 
@@ -103,6 +121,7 @@ pub(crate) fn plan(member: &MemberName, plan: UndoPlan) -> v1::UndoPlan {
         reason: conflict.reason,
         overwritten: conflict.is_overwritten,
         merged: conflict.is_merged,
+        dependents: conflict.dependents,
     });
     let paths = plan.paths.into_iter().map(|path| v1::TablePath {
         table: path.table,

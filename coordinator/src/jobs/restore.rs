@@ -40,6 +40,7 @@ use self::shortfalls::{describe_losses, find_shortfalls};
 use super::undo::resolve_side;
 use crate::access::call;
 use crate::core::Core;
+use crate::kept_links;
 use crate::last_commits::find_promising_schedule;
 use crate::location::Collection;
 use crate::submit::sources::identify;
@@ -232,6 +233,11 @@ fn resolve_in(
         core.replica.read(|ledger| identify(ledger, into))?.1
     };
     let mut spec = spec_of(parsed, plan, newest, source, part_size(core))?;
+    if let RestoreJob::Restore(options) = &mut spec.job {
+        options
+            .customer
+            .add_kept_links(&kept_links::find(core, chain));
+    }
     if parsed.options.mask.is_some() {
         spec.resolved.mask_secret = Some(draw_mask_secret(core));
     }

@@ -60,6 +60,10 @@ impl ResolvedUndo {
             if !undo.customer.is_empty() && !parsed.has_until {
                 undo.scope.until = parsed.continuation.now;
             }
+            if !undo.customer.is_empty() && undo.part == UndoPart::Whole && request.kinds.is_empty()
+            {
+                undo.part = UndoPart::Deletions;
+            }
             search.needs_earlier = matches!(undo.part, UndoPart::DroppedColumns(_));
             find_period(search).await?
         } else if undo.part == UndoPart::Whole {
@@ -78,6 +82,9 @@ impl ResolvedUndo {
             let room = MAX_CHAINS.saturating_sub(chains.len());
             let following = search.open_following(newest, room).await?;
             chains.splice(..0, following.into_iter().rev());
+        }
+        if let Some(newest) = chains.first() {
+            undo.customer.add_kept_links(&newest.kept_links);
         }
         let mut member = join_chains(chains)?;
         if !undo.allows_other_database {

@@ -1,5 +1,6 @@
 //! Asks a chain's servers what they have after the ends of their databases' logs.
 
+use futures::future::join_all;
 use futures::{StreamExt, stream};
 use holdfast_format::Manifest;
 use holdfast_proto::{CheckWhat, from_json};
@@ -52,7 +53,7 @@ pub(super) async fn ask(
         let ends = logs
             .iter()
             .map(|log| describe_end(layer, scope.target, log));
-        let asking = ask_server(core, term, layer, member, ends.collect());
+        let asking = ask_server(core, term, layer, member, join_all(ends).await);
         let answer = match find_outage(core, chain, &logs[0]) {
             Some(outage) => timeout(SECOND_LOOK, asking).await.unwrap_or(Err(outage)),
             None => timeout(ANSWER_TIMEOUT, asking)
@@ -102,7 +103,7 @@ fn find_member(
     })
 }
 
-fn describe_end(layer: &Manifest, target: &Target, log: &WatchedLog) -> LogEnd {
+async fn describe_end(layer: &Manifest, target: &Target, log: &WatchedLog) -> LogEnd {
     let member = layer
         .members
         .iter()
@@ -117,7 +118,9 @@ fn describe_end(layer: &Manifest, target: &Target, log: &WatchedLog) -> LogEnd {
     };
     let tables = tables.iter().filter(|name| name.database == log.name);
     let last = log.last.as_ref().filter(|last| last.id.end == log.end());
+    let marks = log.read_marks().await;
     LogEnd {
+        marks,
         database: log.database,
         name: log.name.clone(),
         system_id: summary.and_then(|summary| Some(summary.server?.0)),

@@ -121,6 +121,43 @@ pub fn count_conflicts(plan: &v1::UndoPlan) -> u64 {
     plan.tables.iter().map(|table| table.conflicts).sum()
 }
 
+/// Returns the number of conflicts that a plan neither lists, nor counts with their cause.
+#[must_use]
+pub fn count_unlisted_conflicts(plan: &v1::UndoPlan) -> u64 {
+    let listed = plan
+        .conflicts
+        .iter()
+        .map(|conflict| 1 + conflict.dependents);
+    count_conflicts(plan).saturating_sub(listed.sum())
+}
+
+/// Says what is in a row's way, and how many rows cannot come back without it.
+#[must_use]
+pub fn describe_conflict(conflict: &v1::UndoConflict) -> String {
+    match conflict.dependents {
+        0 => conflict.reason.clone(),
+        rows => format!(
+            "{}; it holds back {}",
+            conflict.reason,
+            count_of(rows, "other row")
+        ),
+    }
+}
+
+/// Names the top row of a deletion: `Website (id=7)`, or `Website (id=7) and 4 more`.
+#[must_use]
+pub fn describe_deleted_row(deletion: &v1::Deletion) -> String {
+    let row = match (deletion.name.as_str(), deletion.key.as_str()) {
+        ("", "") => "a row".to_owned(),
+        (only, "") | ("", only) => only.to_owned(),
+        (name, key) => format!("{name} ({key})"),
+    };
+    match deletion.top_rows {
+        ..=1 => row,
+        rows => format!("{row} and {} more", rows - 1),
+    }
+}
+
 /// Returns the number of rows that a plan writes.
 #[must_use]
 pub fn count_rows(plan: &v1::UndoPlan) -> u64 {

@@ -1,8 +1,8 @@
 //! Generated schemas, whose rows record their true owner in the column `truth`.
 //!
 //! After an undo, the customer has its old rows and everybody else the new ones. A copy has exactly the customer's
-//! rows. Only a refusal or a problem that names a table excuses a difference in the customer's rows, and nothing
-//! excuses another.
+//! rows, its members and the shared rows. Only a refusal or a problem that names a table excuses a difference in those,
+//! and nothing excuses another.
 
 use holdfast_tests::Output;
 use rand::rngs::StdRng;
@@ -46,11 +46,18 @@ enum LinkStyle {
     JoinTable,
     /// Nothing shows what the column means.
     Hidden,
+    /// Its last rows have no account, and are for everybody.
+    NullTenant,
+    /// An heir has some of its rows.
+    Inherited,
+    /// A table with a longer name has the same keys as its parent, which may be misread.
+    Misleading,
 }
 
-const STYLES: [LinkStyle; 10] = {
+const STYLES: [LinkStyle; 13] = {
     use LinkStyle::{
-        CompositeKey, ForeignKey, Hidden, JoinTable, Name, OptionalKey, Tree, TypeColumn,
+        CompositeKey, ForeignKey, Hidden, Inherited, JoinTable, Misleading, Name, NullTenant,
+        OptionalKey, Tree, TypeColumn,
     };
     [
         ForeignKey,
@@ -63,8 +70,18 @@ const STYLES: [LinkStyle; 10] = {
         Tree,
         JoinTable,
         Hidden,
+        NullTenant,
+        Inherited,
+        Misleading,
     ]
 };
+
+/// The truth of the shared rows.
+const SHARED: u32 = 8;
+
+/// User `n` is a member of account `n % 3`, if `n` is below 6. The others are the operator's staff.
+const PEOPLE: &str = "CREATE TABLE users (id int PRIMARY KEY, truth int, email text NOT NULL UNIQUE, password text NOT NULL);
+    INSERT INTO users SELECT n, CASE WHEN n < 6 THEN n % 3 ELSE 9 END, n || '@mail.example', 'hash' FROM generate_series(0, 7) n;";
 
 struct GeneratedTable {
     noun: &'static str,
@@ -106,7 +123,7 @@ impl GeneratedSchema {
     fn new(seed: u64) -> Self {
         let name = format!("seed_{seed}");
         let mut schema = Self {
-            sql: format!("CREATE SCHEMA {name}; SET search_path = {name};"),
+            sql: format!("CREATE SCHEMA {name}; SET search_path = {name}; {PEOPLE}"),
             name,
             tables: Vec::new(),
             random: StdRng::seed_from_u64(seed),
@@ -114,6 +131,13 @@ impl GeneratedSchema {
         for (noun, name) in NOUNS {
             schema.add_table(noun, name);
         }
+        let root = &schema.tables[0];
+        schema.sql += &format!(
+            "CREATE TABLE memberships (account_id {} REFERENCES accounts ON DELETE CASCADE, user_id int REFERENCES users, PRIMARY KEY (account_id, user_id));
+            INSERT INTO memberships SELECT {}, n FROM generate_series(0, 5) n;",
+            root.key.0,
+            root.spell_key("n % 3")
+        );
         schema
     }
 
@@ -130,6 +154,11 @@ impl GeneratedSchema {
             table.style = *STYLES.choose(&mut self.random).expect("a style");
             columns = self.link_table(&mut table);
         }
+        // Members, guests and the staff have written some rows.
+        if table.style != LinkStyle::NullTenant && self.random.random_bool(0.4) {
+            columns.push("author_id int NOT NULL REFERENCES users".to_owned());
+            table.links.push("n % 8".to_owned());
+        }
         let is_join_table = table.style == LinkStyle::JoinTable;
         let key = if is_join_table { "" } else { "PRIMARY KEY" };
         columns.insert(
@@ -139,7 +168,9 @@ impl GeneratedSchema {
         self.sql += &format!("CREATE TABLE {name} ({})", columns.join(", "));
         if is_join_table {
             self.sql += &format!("; ALTER TABLE {name} REPLICA IDENTITY FULL");
-        } else if table.style != LinkStyle::CompositeKey && self.random.random_bool(0.25) {
+        } else if ![LinkStyle::CompositeKey, LinkStyle::Inherited].contains(&table.style)
+            && self.random.random_bool(0.25)
+        {
             self.sql += " PARTITION BY HASH (id)";
             for part in 0..2 {
                 self.sql += &format!(
@@ -153,6 +184,21 @@ impl GeneratedSchema {
             "0, 29"
         };
         self.sql += &format!("; {};", table.write_rows(&self.name, numbers));
+        match table.style {
+            LinkStyle::NullTenant => {
+                self.sql += &format!(
+                    "INSERT INTO {name} SELECT n, {SHARED}, 'first', {} FROM generate_series(50, 51) n;",
+                    table.spell_key("n")
+                );
+            }
+            LinkStyle::Inherited => {
+                self.sql += &format!(
+                    "CREATE TABLE {name}_archive (PRIMARY KEY (id)) INHERITS ({name});
+                    WITH old AS (DELETE FROM {name} WHERE number < 9 RETURNING *) INSERT INTO {name}_archive TABLE old;"
+                );
+            }
+            _ => {}
+        }
         self.tables.push(table);
     }
 
@@ -178,6 +224,10 @@ impl GeneratedSchema {
         };
         let value = parent.spell_key(number);
         let reference = format!("REFERENCES {name} ON DELETE CASCADE");
+        // A foreign key does not reach the rows of an heir.
+        if parent.style == LinkStyle::Inherited && table.style != LinkStyle::TypeColumn {
+            table.style = LinkStyle::Name;
+        }
         let account = (
             format!("account_id {} NOT NULL", root.key.0),
             root.spell_key("n % 3"),
@@ -202,7 +252,25 @@ impl GeneratedSchema {
             LinkStyle::CompositeKey => {
                 vec![(format!("{}, UNIQUE (account_id, id)", account.0), account.1)]
             }
-            LinkStyle::Name => vec![(format!("{noun}_id {key_type} NOT NULL"), value)],
+            LinkStyle::Name | LinkStyle::Inherited => {
+                vec![(format!("{noun}_id {key_type} NOT NULL"), value)]
+            }
+            LinkStyle::Misleading => {
+                self.sql += &format!(
+                    "CREATE TABLE {}_{name} AS SELECT id FROM {name}; ALTER TABLE {0}_{name} ADD PRIMARY KEY (id);",
+                    table.noun
+                );
+                vec![(format!("{noun}_id {key_type} NOT NULL"), value)]
+            }
+            LinkStyle::NullTenant => {
+                vec![(
+                    format!(
+                        "account_id {} REFERENCES accounts ON DELETE CASCADE",
+                        root.key.0
+                    ),
+                    account.1,
+                )]
+            }
             LinkStyle::TypeColumn => {
                 let class = format!("replace(initcap('{noun}'), '_', '')");
                 vec![
@@ -281,7 +349,7 @@ impl GeneratedSchema {
         let has_hidden_link = self
             .tables
             .iter()
-            .any(|table| table.style == LinkStyle::Hidden);
+            .any(|table| [LinkStyle::Hidden, LinkStyle::Misleading].contains(&table.style));
         if output.code == 0 {
             assert_eq!(found, expected, "{story}");
         } else {
@@ -301,6 +369,7 @@ impl GeneratedSchema {
         let key = teams.shop.sql(&format!("SELECT {}", root.spell_key("1")));
         let customer = format!("--for {}.{}={key}", self.name, root.name);
         let old = self.read_rows(teams, "shop", "truth = 1");
+        let with_shared = self.read_rows(teams, "shop", &format!("truth IN (1, {SHARED})"));
         let copied = teams.restore(&self.name, &format!("{customer} {others}"));
         if copied.code == 4 {
             teams
@@ -308,20 +377,33 @@ impl GeneratedSchema {
                 .assert_ok();
         }
         assert!([0, 4].contains(&copied.code), "{}\n{copied:?}", self.sql);
-        let strangers = self.read_rows(teams, &self.name, "truth <> 1");
+        let strangers = self.read_rows(teams, &self.name, &format!("truth NOT IN (1, {SHARED})"));
         assert!(
             strangers.iter().all(|rows| rows == ">"),
             "{}\n{strangers:?}",
             self.sql
         );
-        let is_copied =
-            self.assert_whole(&self.read_rows(teams, &self.name, "true"), &old, &copied);
+        let people = format!(
+            "SELECT string_agg(id::text, ' ' ORDER BY id) FROM {}.users WHERE email LIKE '%@mail.example' OR password = 'hash'",
+            self.name
+        );
+        assert_eq!(
+            teams.shop.server.psql(&self.name, &people),
+            "1 4",
+            "{}",
+            self.sql
+        );
+        let is_copied = self.assert_whole(
+            &self.read_rows(teams, &self.name, "true"),
+            &with_shared,
+            &copied,
+        );
 
         let changes = self.write_changes();
         self.sql += &changes;
         let period = teams.commit(&changes);
         let new = self.read_rows(teams, "shop", "truth <> 1");
-        let undone = teams.undo(&format!("{customer} {period}"));
+        let undone = teams.undo(&format!("{customer} --kind all {period}"));
         assert_eq!(
             self.read_rows(teams, "shop", "truth <> 1"),
             new,

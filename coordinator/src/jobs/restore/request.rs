@@ -2,6 +2,7 @@
 
 use holdfast_collection::BackupId;
 use holdfast_proto::v1;
+use holdfast_types::Millis;
 use holdfast_types::{
     AsOf, Fault, Locality, Options, PointName, RequestKey, RestoreOptions, SourceKind, SourceName,
     Target, TimeRequest,
@@ -102,7 +103,11 @@ pub(super) fn read(
         subdir: non_empty(request.subdir).unwrap_or_else(|| "LATEST".to_owned()),
         target: read_target(request.target)?,
         as_of: match non_empty(request.as_of) {
-            Some(text) if point.is_none() => Some(text.parse()?),
+            // No backup reaches the present, but the newest state is the server's own.
+            Some(text) if point.is_none() => match text.parse()? {
+                AsOf::Ago(Millis(0)) => Some(AsOf::Latest),
+                as_of => Some(as_of),
+            },
             _ => None,
         },
         point,

@@ -1,5 +1,6 @@
 //! The chart of a period, and its transactions.
 
+use holdfast_client::changes::describe_deleted_row;
 use holdfast_client::v1;
 use holdfast_types::changes::ChangeKind;
 use holdfast_types::{Fault, Millis, Role, Timestamp};
@@ -202,10 +203,35 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Html, Fault> {
             }
             button.button { "Filter" }
         }
+        @if !answer.deletions.is_empty() { (render_deletions(cx, source, &answer.deletions)) }
         div.card { (ui::list("Transactions", &["Time", "Transaction", "Changes", "Actions|unseen"], rows)) }
         (render_notes(&answer.notes))
         @if cx.may(Role::Restorer, source) { (render_wider_undos(cx, source, &listing)) }
     })
+}
+
+fn render_deletions(cx: &Context, source: &str, deletions: &[v1::Deletion]) -> Html {
+    let rows = html! { @for deletion in deletions {
+        @let undo = [
+            ("from", cx.param("from")),
+            ("for", cx.param("for")),
+            ("member", &deletion.member),
+            ("database", &deletion.database),
+            ("since", &deletion.since),
+            ("until", &deletion.until),
+        ];
+        tr {
+            td { (cx.time(&deletion.time)) }
+            td.wrap.grow { (describe_deleted_row(deletion)) small { (deletion.table) } }
+            td { (ui::count(deletion.dependents)) }
+            td { a.button href=(ui::href(&path_of(source, "undo"), &undo)) data-step { "Bring back" } }
+        }
+    } };
+    let columns = ["Time", "Deleted", "Rows with it", "Actions|unseen"];
+    ui::card(
+        "What the customer has deleted",
+        ui::table("Deletions", &columns, rows),
+    )
 }
 
 /// Offers the undos that are of no single line of the list.
@@ -235,6 +261,10 @@ fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Htm
         oldest
     };
     let since_oldest = start.map_or(since.clone(), |start| start.minus(Millis(1)).to_string());
+    // A customer's undo would otherwise take only the deletions.
+    if cx.flag("for") && !cx.flag("kind") {
+        fields.push(("kind", "all"));
+    }
     if let Some(newest) = newest {
         fields.extend([
             ("member", newest.member.as_str()),
@@ -253,6 +283,7 @@ fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Htm
                 div.fields {
                     (render_row_field(cx, true))
                     (ui::field("Back to the time", "Such as 14:30, or 2 hours ago", html! { input name="back_to" spellcheck="false" required; }))
+                    (ui::field("Undo", "", ui::select("kind", "", [("", "What the customer has deleted"), ("all", "Every change, also the good ones")])))
                 }
                 (render_links_field(cx))
                 div { button.button { "Plan its undo" } }

@@ -2,8 +2,9 @@
 
 use axum::extract::Path;
 use holdfast_client::changes::{
-    count_conflicts, count_rows, describe_action, describe_chosen, describe_lock_time,
-    describe_outcome, describe_shortfall, describe_writes, is_empty_plan, is_of_columns,
+    count_conflicts, count_rows, count_unlisted_conflicts, describe_action, describe_chosen,
+    describe_conflict, describe_lock_time, describe_outcome, describe_shortfall, describe_writes,
+    is_empty_plan, is_of_columns,
 };
 use holdfast_client::v1;
 use holdfast_types::undo::OnConflict;
@@ -175,7 +176,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Html, Fault> {
     let is_idle = count_rows(&plan) == 0 && plan.statements.is_empty();
     let conflicts = count_conflicts(&plan);
     let has_more_conflicts = plan.next_conflicts > 0
-        || request.conflicts_after.is_none() && conflicts > plan.conflicts.len() as u64;
+        || request.conflicts_after.is_none() && count_unlisted_conflicts(&plan) > 0;
     let next_page = plan.next_conflicts.to_string();
     let more_conflicts = ui::href(
         &path_of(source, "undo"),
@@ -194,8 +195,13 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Html, Fault> {
             transaction.id, plan.database
         ),
         None if plan.chosen_count > 0 => format!(
-            "Undo {} in database {}",
+            "Undo {}{} in database {}",
             describe_chosen(&plan),
+            if cx.flag("for") {
+                format!(" for {}", cx.param("for"))
+            } else {
+                String::new()
+            },
             plan.database
         ),
         None if is_of_columns(&plan) => {
@@ -242,11 +248,11 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Html, Fault> {
         @if is_empty_plan(&plan) && plan.shortfalls.is_empty() && plan.blockers.is_empty() { (ui::callout(Tone::Ok, "Nothing is left to undo", html! { "Every row is as it was before." })) }
         @if is_stopped { (ui::callout(Tone::Warn, "Conflicts stop the undo", html! { "Choose below whether to merge, leave or overwrite those rows." })) }
         @if !plan.statements.is_empty() { (ui::card("The undo runs these statements", html! { ul.lines { @for statement in &plan.statements { li.wrap.mono { (statement) } } } })) }
-        @for table in &plan.tables { (render_table(table)) }
         @if conflicts > 0 { (render_conflicts(&plan, conflicts)) }
         @if has_more_conflicts { div.actions { a.button href=(more_conflicts) data-step { "List more conflicts" } } }
-        @if !plan.paths.is_empty() { (render_paths(&plan.paths)) }
+        @for table in &plan.tables { (render_table(table)) }
         (render_notes(&notes))
+        @if !plan.paths.is_empty() { (render_paths(&plan.paths)) }
         form.stack method="post" action=(path_of(source, "undo/apply")) data-step {
             (cx.csrf())
             input type="hidden" name="request_key" value=(cx.request_key());
@@ -283,10 +289,12 @@ fn render_paths(paths: &[v1::TablePath]) -> Html {
             tr { td.wrap { (table.table) } td.wrap.grow { @if table.path.is_empty() { span.muted { "No path" } } @else { (table.path) } } }
         }
     };
-    ui::card(
-        "How the tables belong to the customer",
-        ui::table("Paths", &["Table", "Path"], rows),
-    )
+    html! {
+        div.card { details.more {
+            summary { "How the tables belong to the customer" }
+            (ui::table("Paths", &["Table", "Path"], rows))
+        } }
+    }
 }
 
 fn render_value(value: Option<&String>) -> Html {
@@ -330,12 +338,12 @@ fn render_conflicts(plan: &v1::UndoPlan, total: u64) -> Html {
             tr {
                 td.wrap { (conflict.table) }
                 td.wrap.mono { (conflict.key) }
-                td.wrap { (ui::sentence(&conflict.reason)) }
+                td.wrap { (ui::sentence(&describe_conflict(conflict))) }
                 td.nowrap { (ui::sentence(describe_outcome(conflict))) }
             }
         }
     };
-    let title = if total > plan.conflicts.len() as u64 {
+    let title = if count_unlisted_conflicts(plan) > 0 {
         format!(
             "{} of {} conflicts",
             ui::count(plan.conflicts.len() as u64),

@@ -1,10 +1,12 @@
 //! SHOW CHANGES, SHOW ROW and UNDO.
 
 use holdfast_client::changes::{
-    check_refusal, describe_action, describe_column, describe_lock_time, describe_object_change,
-    describe_shortfall, list_changes, plan_undo, show_row,
+    check_refusal, describe_action, describe_column, describe_conflict, describe_deleted_row,
+    describe_lock_time, describe_object_change, describe_shortfall, list_changes, plan_undo,
+    show_row,
 };
 use holdfast_client::v1;
+use holdfast_types::count_of;
 use std::str::FromStr;
 
 use super::columns::columns_of_job;
@@ -182,7 +184,18 @@ impl Execution<'_> {
             source: String::new(),
         };
         let list = list_changes(self.api(), request).await?;
-        self.notices(list.notes).await;
+        let describe = |deletion: &v1::Deletion| {
+            let (row, others) = (
+                describe_deleted_row(deletion),
+                count_of(deletion.dependents, "other row"),
+            );
+            format!(
+                "deleted from {} at {}: {row}, with {others}",
+                deletion.table, deletion.time
+            )
+        };
+        let deletions: Vec<_> = list.deletions.iter().map(describe).collect();
+        self.notices(deletions.into_iter().chain(list.notes)).await;
         if list.has_more {
             self.notice(
                 "more transactions match",
@@ -299,7 +312,14 @@ impl Execution<'_> {
             // A statement that fails returns no rows.
             let conflicts = plan.conflicts.iter().take(MAX_NOTICED_CONFLICTS);
             let conflicts: Vec<String> = conflicts
-                .map(|row| format!("conflict in {}, {}: {}", row.table, row.key, row.reason))
+                .map(|row| {
+                    format!(
+                        "conflict in {}, {}: {}",
+                        row.table,
+                        row.key,
+                        describe_conflict(row)
+                    )
+                })
                 .collect();
             self.notices(conflicts).await;
             return Err(refusal.into());
@@ -329,14 +349,6 @@ fn add_plan(rows: &mut Rows, plan: &v1::UndoPlan) {
     }
     for transaction in &plan.chosen {
         push("", "transaction", None, &transaction.id, &transaction.time);
-    }
-    for table in &plan.paths {
-        let action = if table.path.is_empty() {
-            "no path"
-        } else {
-            "path"
-        };
-        push(&table.table, action, None, "", &table.path);
     }
     for statement in &plan.statements {
         push("", "statement", None, "", statement);
@@ -379,11 +391,19 @@ fn add_plan(rows: &mut Rows, plan: &v1::UndoPlan) {
             },
             None,
             &conflict.key,
-            &conflict.reason,
+            &describe_conflict(conflict),
         );
     }
     for shortfall in &plan.shortfalls {
         let names = shortfall.names.join(", ");
         push("", "accepted", None, &names, &describe_shortfall(shortfall));
+    }
+    for table in &plan.paths {
+        let action = if table.path.is_empty() {
+            "no path"
+        } else {
+            "path"
+        };
+        push(&table.table, action, None, "", &table.path);
     }
 }

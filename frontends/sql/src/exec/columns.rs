@@ -1,5 +1,6 @@
 //! The result columns of statements. They use CockroachDB's names and types where those exist.
 
+use holdfast_types::ValueKind;
 use holdfast_types::{BackupOptions, JobOption, Options as _};
 
 use super::contents::ExtraColumns;
@@ -436,7 +437,7 @@ fn recorded() -> impl Iterator<Item = (&'static str, ColumnType)> {
 pub(super) fn list_recorded_options() -> impl Iterator<Item = JobOption> {
     BackupOptions::list()
         .into_iter()
-        .filter(|option| option.is_recorded)
+        .filter(|option| option.is_recorded && option.kind != ValueKind::Document)
 }
 
 /// Returns the columns of a query. `with` contains the names in scope.

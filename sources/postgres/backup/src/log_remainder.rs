@@ -1,14 +1,15 @@
 //! Finds out whether a server has commits that a collection lacks, without a follower.
 
-use holdfast_postgres_layer::catalog::split_relation_id;
+use holdfast_postgres_layer::catalog::{from_json, split_relation_id};
 use holdfast_postgres_log::hold;
 use holdfast_postgres_log::visibility::{SnapshotIds, is_recent_condition, low_bits};
 use holdfast_postgres_restore::for_standby::STANDBY_COMMENT;
-use holdfast_postgres_schema::definition_marks::read_writers;
+use holdfast_postgres_schema::definition_marks::{self, DefinitionMark, ObjectKey};
 use holdfast_postgres_server::layout::WalPosition;
 use holdfast_postgres_server::plugin::Plugin;
 use holdfast_postgres_server::session::Session;
 use holdfast_types::{Fault, LogEnd, LogRemainder};
+use std::collections::BTreeMap;
 
 use crate::{PostgresMember, any_database};
 
@@ -129,22 +130,30 @@ async fn has_changes(
     Ok(answer.get(0))
 }
 
-/// The log has no line for a definition or a large object, but their rows name the transaction that wrote them.
-/// Single tables need neither, because their rows are complete.
+/// The log has no line for a definition or a large object. Single tables need neither, because their rows are complete.
 async fn has_new_definitions(session: &Session, end: &LogEnd) -> Result<bool, Fault> {
-    if end.snapshot.is_empty() || !end.tables.is_empty() {
+    if end.snapshot.is_empty() || end.marks.is_empty() || !end.tables.is_empty() {
         return Ok(false);
     }
+    let then: BTreeMap<ObjectKey, DefinitionMark> = from_json(end.marks.as_bytes())?;
+    let now = definition_marks::read(session).await?;
+    let has_changed = |key: &ObjectKey| match (now.get(key), then.get(key)) {
+        // Its settings are how people close a database that they are leaving.
+        _ if key.is_database() => false,
+        (Some(now), Some(then)) => !now.is_same(*then),
+        _ => true,
+    };
+    if now.keys().chain(then.keys()).any(has_changed) {
+        return Ok(true);
+    }
     let snapshot: SnapshotIds = end.snapshot.parse()?;
-    let mut objects = read_writers(session, low_bits(snapshot.xmin)).await?;
-    // Its settings are how people close a database that they are leaving.
-    objects.retain(|key, _| !key.is_database());
     let of_large_objects = format!(
         "SELECT DISTINCT xmin::text::int8 FROM pg_catalog.pg_largeobject_metadata WHERE {}",
         is_recent_condition(snapshot.xmin)
     );
     let rows = session.query(&of_large_objects, &[]).await?;
-    let of_rows = rows.iter().map(|row| row.get::<_, i64>(0).cast_unsigned());
-    let mut writers = objects.into_values().flatten().chain(of_rows.map(low_bits));
+    let mut writers = rows
+        .iter()
+        .map(|row| low_bits(row.get::<_, i64>(0).cast_unsigned()));
     Ok(writers.any(|writer| !snapshot.sees(writer)))
 }

@@ -15,7 +15,7 @@ use crate::link_map::{
 const MAX_CACHED_TYPES: usize = 1000;
 
 /// What applications store for "none" in a column without a foreign key.
-const PLACEHOLDERS: [&[u8]; 3] = [b"", b"0", b"-1"];
+pub(crate) const PLACEHOLDERS: [&[u8]; 3] = [b"", b"0", b"-1"];
 
 /// The values of one row. Every row of a backup becomes one, so the usual row needs no allocation.
 pub struct RowValues<'a>(SmallVec<Field<'a>, 24>);
@@ -93,7 +93,16 @@ impl TableBinding {
         self.places[column].map(|(place, _)| place)
     }
 
-    fn read_value<'a>(&self, row: &RowValues<'a>, column: usize) -> Option<(&'a [u8], KeyForm)> {
+    pub(crate) fn read_text(&self, row: &RowValues<'_>, column: usize) -> Option<String> {
+        self.read_value(row, column)
+            .map(|(value, form)| to_text(value, form))
+    }
+
+    pub(crate) fn read_value<'a>(
+        &self,
+        row: &RowValues<'a>,
+        column: usize,
+    ) -> Option<(&'a [u8], KeyForm)> {
         let (place, form) = self.places[column]?;
         match row.0.get(place)? {
             Field::Value(value) => Some((value, form)),
@@ -132,7 +141,7 @@ impl TableBinding {
     /// Whether the row is one that the user has named.
     pub(crate) fn is_named(&self, row: &RowValues<'_>) -> bool {
         let map = &self.map;
-        self.table == map.root_table()
+        map.is_root(self.table)
             && self
                 .read_key(row, map.root)
                 .is_some_and(|key| map.root_keys.contains_key(&key))
@@ -197,7 +206,8 @@ impl TableBinding {
         let form = own.columns[map.links[id].columns[0]].form;
         let can_be_named = |table: &TableId| matches!(map.list_forms(*table).collect::<Vec<_>>()[..], [key] if form.can_name(key));
         let named = map.tables.nouns.find_for_class(value, &own.name);
-        match named.filter(can_be_named).or(type_column.otherwise) {
+        match named.filter(can_be_named) {
+            _ if type_column.doubted.contains_key(value) => TypeMeaning::Unknown,
             Some(target) => TypeMeaning::Parent(target),
             None if value.is_empty() => TypeMeaning::Nothing,
             None => TypeMeaning::Unknown,
@@ -205,7 +215,7 @@ impl TableBinding {
     }
 
     /// Returns a deciding link whose type column has a value that names no table, and that value.
-    pub(crate) fn find_unknown_type(&mut self, row: &RowValues<'_>) -> Option<(LinkId, String)> {
+    pub fn find_unknown_type(&mut self, row: &RowValues<'_>) -> Option<(LinkId, String)> {
         if self.map.roles[self.table].is_always_owned {
             return None;
         }

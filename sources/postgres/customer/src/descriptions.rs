@@ -6,14 +6,19 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
 use crate::binding::{RowValues, TableBinding};
-use crate::key_form::KeyForm;
-use crate::link_map::{Link, LinkId, LinkMap, LinkOrigin, LinkParent, LinkRank, TableId};
-use crate::names::{has_customer_word, has_reference_ending, split_words, strip_endings};
+use crate::link_map::{
+    DoubtReason, DoubtedColumn, Link, LinkId, LinkMap, LinkOrigin, LinkParent, LinkRank, TableId,
+    TableKind, TargetId,
+};
+use crate::names::has_reference_ending;
 use crate::owners::{Owner, OwnerGraph, Vote};
 use crate::tables::TableColumn;
 
 /// The number of a type column's unknown values that are named.
 const MAX_NAMED_TYPES: usize = 5;
+
+/// The number of possible parents that a doubt offers.
+const MAX_OFFERS: usize = 3;
 
 /// The number of tables that a path names after its first.
 const MAX_PATH_TABLES: usize = 6;
@@ -41,6 +46,8 @@ pub struct LinkDoubts {
     unknown_types: BTreeMap<LinkId, BTreeSet<String>>,
     /// The deleted rows of the root that were below a named one, by their link.
     subtrees: BTreeMap<LinkId, u64>,
+    /// The other deleted rows that are not the customer's and refer to its rows, by their link.
+    neighbours: BTreeMap<LinkId, u64>,
 }
 
 /// Writes an option as a shell takes it.
@@ -80,26 +87,43 @@ impl LinkDoubts {
         self.add_dispute(&graph.list_votes(binding, row), 1);
     }
 
-    /// Counts a deleted row of another customer, if it is in the root and refers to a named row.
-    pub fn note_deleted_child(
+    /// Counts a deleted row that is not the customer's, if it refers to one that is.
+    pub fn note_deleted_neighbour(
         &mut self,
         graph: &OwnerGraph,
         binding: &mut TableBinding,
         row: &RowValues<'_>,
     ) {
         let map = &graph.map;
-        let root = map.root_table();
-        if binding.table != root {
-            return;
-        }
-        for (id, key) in binding.list_references(row, true) {
+        let mut references = binding.list_references(row, true).into_iter();
+        if let Some((id, _)) = references.find(|(_, key)| graph.find_owner(key) == Owner::Customer)
+        {
             let link = &map.links[id];
-            let is_tree =
-                map.find_parent(link) == Some(root) && link.origin != LinkOrigin::StoppedKey;
-            if is_tree && graph.find_owner(&key) == Owner::Customer {
-                *self.subtrees.entry(id).or_default() += 1;
-            }
+            let is_tree = map.is_root(link.table)
+                && map.find_parent(link) == Some(map.root_table())
+                && link.origin != LinkOrigin::StoppedKey;
+            let counts = if is_tree {
+                &mut self.subtrees
+            } else {
+                &mut self.neighbours
+            };
+            *counts.entry(id).or_default() += 1;
         }
+    }
+
+    /// Describes the deleted rows that refer to the customer's, and do not come back.
+    #[must_use]
+    pub fn describe_neighbours(&self, map: &LinkMap) -> Vec<String> {
+        let describe = |(link, rows): (&LinkId, &u64)| {
+            let link = &map.links[*link];
+            format!(
+                "{}: {} with a reference to this customer in {} will not come back, because the owner is another",
+                map.show_table(link.table),
+                count_of(rows, "deleted row"),
+                map.show_columns(link)
+            )
+        };
+        self.neighbours.iter().map(describe).collect()
     }
 
     /// Remembers the value of a row's type column, if it names no table.
@@ -166,21 +190,26 @@ impl LinkDoubts {
                 continue;
             };
             let column = map.tables.spell(link.table, &[type_column.column]);
-            let values: Vec<String> = values
-                .iter()
-                .map(|value| printable(&value.chars().take(60).collect::<String>()))
-                .collect();
-            let what = format!(
-                "no table is named like {} in {column}, so the owner of such rows is unknown",
-                values.join(", ")
-            );
-            let start = format!("{column}:{}=", values[0]);
-            let remedy = format!(
-                "name its table with {}, or say that such rows are no customer's with {}",
-                spell_option("link", &format!("{start}TABLE")),
-                spell_option("link", &start)
-            );
-            problems.push(map.make_problem(link.table, what, remedy));
+            for value in values {
+                let candidates = type_column
+                    .doubted
+                    .get(value)
+                    .map_or(&[][..], Vec::as_slice);
+                if !candidates.is_empty() && !map.may_lead_to_customer(candidates) {
+                    continue;
+                }
+                let value = printable(&value.chars().take(60).collect::<String>());
+                let what = format!(
+                    "no single table fits the type {value} in {column}, so the owner of such rows is unknown"
+                );
+                let child = format!("{column}:{value}");
+                let remedy = format!(
+                    "name its table with {}, or say that such rows are no customer's with {}",
+                    map.offer_parents(&child, candidates),
+                    spell_option("link", &format!("{child}="))
+                );
+                problems.push(map.make_problem(link.table, what, remedy));
+            }
         }
         problems
     }
@@ -271,18 +300,6 @@ impl LinkMap {
         }
     }
 
-    /// Describes a link by which a copy needs a row, with the option that ends that if there is one.
-    pub(crate) fn describe_need(&self, id: LinkId) -> String {
-        let link = &self.links[id];
-        let child = self.tables.spell(link.table, &link.columns);
-        match link.origin {
-            LinkOrigin::Guess => {
-                format!("{child} (a guess, which {} forgets)", self.spell_stop(link))
-            }
-            _ => child,
-        }
-    }
-
     fn spell_stop(&self, link: &Link) -> String {
         spell_option(
             "link",
@@ -295,17 +312,39 @@ impl LinkMap {
         let LinkParent::Target(target) = link.parent else {
             return None;
         };
+        Some(self.offer_parents(&self.tables.spell(link.table, &link.columns), &[target]))
+    }
+
+    fn spell_target(&self, target: TargetId) -> String {
         let parent = &self.targets[target];
         let columns = if target == parent.table {
             &[]
         } else {
             &parent.columns[..]
         };
-        let ends = [
-            self.tables.spell(link.table, &link.columns),
-            self.tables.spell(parent.table, columns),
-        ];
-        Some(spell_option("link", &ends.join("=")))
+        self.tables.spell(parent.table, columns)
+    }
+
+    /// Spells the options that link a child to each of the first candidates.
+    fn offer_parents(&self, child: &str, candidates: &[TargetId]) -> String {
+        let mut parents: Vec<_> = candidates
+            .iter()
+            .take(MAX_OFFERS)
+            .map(|target| self.spell_target(*target))
+            .collect();
+        if parents.is_empty() {
+            parents.push("TABLE".to_owned());
+        }
+        let options = parents
+            .iter()
+            .map(|parent| spell_option("link", &format!("{child}={parent}")));
+        options.collect::<Vec<_>>().join(" or ")
+    }
+
+    fn may_lead_to_customer(&self, candidates: &[TargetId]) -> bool {
+        candidates
+            .iter()
+            .any(|target| self.has_path(self.targets[*target].table))
     }
 
     /// Fails if some of the named rows do not exist. `when` says where they were looked for.
@@ -364,8 +403,14 @@ impl LinkMap {
                 .collect::<Vec<_>>()
                 .join(", and ")
         };
-        let mut ways = vec![describe(LinkRank::First), describe(LinkRank::Second)];
-        if table == self.root_table() {
+        let ranks = [
+            LinkRank::First,
+            LinkRank::Second,
+            LinkRank::Actor,
+            LinkRank::OptionalActor,
+        ];
+        let mut ways = Vec::from(ranks.map(describe));
+        if self.is_root(table) {
             ways.insert(0, "the named rows".to_owned());
         }
         ways.retain(|way| !way.is_empty());
@@ -392,21 +437,6 @@ impl LinkMap {
         tables
     }
 
-    /// Describes the guessed links of a table: `events.org_id → organizations`.
-    #[must_use]
-    pub fn list_guesses(&self, table: TableId) -> Vec<String> {
-        let links = self.list_links(table).map(|(_, link)| link);
-        let guesses = links.filter(|link| link.origin == LinkOrigin::Guess);
-        let describe = |link: &Link| {
-            format!(
-                "{} → {}",
-                self.tables.spell(link.table, &link.columns),
-                self.show_parent(link)
-            )
-        };
-        guesses.map(describe).collect()
-    }
-
     /// Describes the links that lead to the customer and do not decide, although the user may expect it.
     #[must_use]
     pub fn list_notes(&self) -> Vec<String> {
@@ -426,7 +456,39 @@ impl LinkMap {
                 self.spell_link(link)?
             ))
         };
-        trees.chain(pointers).filter_map(describe).collect()
+        let notes = trees.chain(pointers).filter_map(describe);
+        notes.chain(self.list_skipped_links()).collect()
+    }
+
+    /// Describes the kept links that do not fit the tables.
+    pub fn list_skipped_links(&self) -> impl Iterator<Item = String> {
+        self.skipped
+            .iter()
+            .map(|why| format!("a kept link is skipped: {why}"))
+    }
+
+    /// Says which memberships make the people of a table the customer's, if the table has no path.
+    #[must_use]
+    pub fn describe_memberships(&self, table: TableId) -> Option<String> {
+        if self.roles[table].kind != TableKind::People || self.has_path(table) {
+            return None;
+        }
+        let links = self.list_all_links().map(|(_, link)| link);
+        let links =
+            links.filter(|link| self.find_parent(link) == Some(table) && self.has_path(link.table));
+        let (memberships, others): (Vec<_>, Vec<_>) = links.partition(|link| link.is_membership);
+        let spell = |link: &&Link| self.tables.spell(link.table, &link.columns);
+        if !memberships.is_empty() {
+            return Some(format!(
+                "members by {}",
+                memberships.iter().map(spell).collect::<Vec<_>>().join(", ")
+            ));
+        }
+        let key = self.tables.spell(table, &self.tables.all[table].key);
+        let option = spell_option("link", &format!("{key}={}", others.first().map(spell)?));
+        Some(format!(
+            "no table says who is a member; name one as with {option}"
+        ))
     }
 
     fn describe_unfollowed_keys(&self) -> Vec<LinkProblem> {
@@ -447,7 +509,7 @@ impl LinkMap {
                 "its foreign key on {} cannot be followed, because a column is generated, or its equal values may differ in their bytes",
                 printable(&key.columns.join(", "))
             );
-            problems.push(self.make_problem(key.table, what, self.offer_link(key.table, None)));
+            problems.push(self.make_problem(key.table, what, self.offer_path(key.table)));
         }
         problems
     }
@@ -455,118 +517,72 @@ impl LinkMap {
     /// Offers the options that give a table a path, or say that it has none.
     #[must_use]
     pub fn offer_path(&self, table: TableId) -> String {
-        self.offer_link(table, self.find_unexplained(table))
-    }
-
-    fn offer_link(&self, table: TableId, suspect: Option<(usize, Option<TableId>)>) -> String {
-        let name = self.tables.spell(table, &[]);
-        let child = suspect.map_or(format!("{name}.COLUMN"), |(column, _)| {
-            self.tables.spell(table, &[column])
-        });
-        let parent = suspect.and_then(|(_, parent)| parent);
-        let parent = parent.map_or("PARENT".to_owned(), |parent| self.tables.spell(parent, &[]));
-        let pointer = self
-            .pointers
-            .iter()
-            .map(|id| &self.links[*id])
-            .find(|link| link.table == table);
-        let link = pointer
-            .filter(|_| suspect.is_none())
-            .and_then(|link| self.spell_link(link));
-        let pair =
-            suspect.and_then(|(column, _)| Some([self.find_content_type(table, column)?, column]));
-        let value = match pair {
-            Some(pair) => format!("{}:CONTENT_TYPE_ID=PARENT", self.tables.spell(table, &pair)),
-            None => format!("{child}={parent}"),
-        };
-        let denial = if suspect.is_some() && self.has_path(table) {
-            format!(
-                "it is none with {}",
-                spell_option("link", &format!("{child}="))
-            )
-        } else {
-            format!(
-                "the table is no customer's with {}",
-                spell_option("link", &format!("{name}="))
-            )
-        };
-        let link = link.unwrap_or_else(|| spell_option("link", &value));
-        format!("add a link with {link}, or say that {denial}")
-    }
-
-    /// Returns the table that the last words of a column's name stand for, the most words first.
-    fn suggest_parent(&self, table: TableId, column: usize) -> Option<TableId> {
-        let own = &self.tables.all[table];
-        let words = strip_endings(&own.columns[column].name);
-        let mut runs = (0..words.len()).map(|first| &words[first..]);
-        runs.find_map(|run| self.tables.nouns.find_for_column(run, &own.name))
-    }
-
-    /// Finds a column that may refer to a customer's rows and is no link, with the parent that its name suggests.
-    fn find_unexplained(&self, table: TableId) -> Option<(usize, Option<TableId>)> {
-        let own = &self.tables.all[table];
-        let has_key_like = |form: KeyForm| {
-            let mut keys = self
-                .list_with_path()
-                .flat_map(|table| self.list_forms(table));
-            keys.any(|key| form.is_like(key))
-        };
-        let judge = |column: usize| {
-            let name = &own.columns[column].name;
-            let form = own.columns[column].form;
-            let is_linked = self
-                .list_links(table)
-                .any(|(_, link)| link.columns.contains(&column));
-            if is_linked || self.roles[table].settled.contains(&column) {
-                return None;
-            }
-            let is_reference = has_reference_ending(name) || has_customer_word(name);
-            let is_suspect = match self.suggest_parent(table, column) {
-                Some(parent) if parent == table && own.key == [column] => false,
-                Some(parent) if self.has_path(parent) => {
-                    // A column `version` counts the updates of its row.
-                    let is_only_noun = split_words(name).len() == 1
-                        && name != "version"
-                        && self.list_forms(parent).all(|key| form.is_like(key));
-                    return (is_reference || is_only_noun).then_some((column, Some(parent)));
-                }
-                Some(_) => false,
-                None if self.find_content_type(table, column).is_some() => true,
-                // In a table with a path, most such columns refer to lookup tables.
-                None if self.has_path(table) || name.to_lowercase().ends_with("key") => false,
-                None => is_reference && own.key != [column] && has_key_like(form),
-            };
-            is_suspect.then_some((column, None))
-        };
-        let suspects: Vec<_> = (0..own.columns.len()).filter_map(judge).collect();
-        let named = suspects.iter().find(|(_, parent)| parent.is_some());
-        named.or(suspects.first()).copied()
-    }
-
-    /// Returns Django's `content_type_id`, if a column is the `object_id` that goes with it.
-    fn find_content_type(&self, table: TableId, column: usize) -> Option<usize> {
-        let own = &self.tables.all[table];
-        let name = &own.columns[column].name;
-        let prefix = name
-            .strip_suffix("object_id")
-            .or(name.strip_suffix("object_pk"))?;
-        own.find_column(&format!("{prefix}content_type_id"))
-    }
-
-    /// Returns a problem if some rows of a table may have no owner, and one of its columns looks like a link.
-    #[must_use]
-    pub fn find_forgotten_link(&self, table: TableId) -> Option<LinkProblem> {
-        if self.roles[table].is_always_owned || self.is_shared(table) {
-            return None;
+        if let Some(doubt) = self.roles[table].doubts.first() {
+            return self.offer_settlement(table, doubt);
         }
-        let suspect = self.find_unexplained(table)?;
-        let column = printable(&self.tables.all[table].columns[suspect.0].name);
-        let what = if self.has_path(table) {
-            format!("its column {column} looks like a further link to the customer")
-        } else {
-            format!("it has no path to the customer, but its column {column} looks like a link")
+        let name = self.tables.spell(table, &[]);
+        let mut pointers = self.pointers.iter().map(|id| &self.links[*id]);
+        let link = pointers
+            .find(|link| link.table == table)
+            .and_then(|link| self.spell_link(link));
+        format!(
+            "add a link with {}, or say that the table is no customer's with {}",
+            link.unwrap_or_else(|| self.offer_parents(&format!("{name}.COLUMN"), &[])),
+            spell_option("link", &format!("{name}="))
+        )
+    }
+
+    fn offer_settlement(&self, table: TableId, doubt: &DoubtedColumn) -> String {
+        let child = self.tables.spell(table, &[doubt.column]);
+        format!(
+            "name its parent with {}, or say that it is no link with {}",
+            self.offer_parents(&child, &doubt.candidates),
+            spell_option("link", &format!("{child}="))
+        )
+    }
+
+    /// Describes the columns that may say whose some rows of a table are, and that the values do not settle. With
+    /// `has_changed`, the table has had rows, even if the survey saw none.
+    #[must_use]
+    pub fn list_doubts(&self, table: TableId, has_changed: bool) -> Vec<LinkProblem> {
+        let role = &self.roles[table];
+        let describe = |doubt: &DoubtedColumn| {
+            let column = printable(&self.tables.all[table].columns[doubt.column].name);
+            let parents: Vec<_> = doubt
+                .candidates
+                .iter()
+                .take(MAX_OFFERS)
+                .map(|target| self.spell_target(*target))
+                .collect();
+            let what = match doubt.reason {
+                DoubtReason::Unseen if !has_changed || role.has_path && parents.is_empty() => {
+                    return None;
+                }
+                _ if !parents.is_empty() && !self.may_lead_to_customer(&doubt.candidates) => {
+                    return None;
+                }
+                DoubtReason::Contradicted { found, total } => format!(
+                    "its column {column} is named after {}, which has only {found} of {} that it was tried with",
+                    parents.concat(),
+                    count_of(total, "value")
+                ),
+                DoubtReason::Ambiguous => format!(
+                    "the name and the values of its column {column} fit {}",
+                    parents.join(" and ")
+                ),
+                DoubtReason::Unnamed => format!(
+                    "its column {column} looks like a link, and its values fit {}",
+                    parents.join(" and ")
+                ),
+                DoubtReason::Unseen => format!("its column {column} looks like a link"),
+            };
+            Some(self.make_problem(table, what, self.offer_settlement(table, doubt)))
         };
-        Some(self.make_problem(table, what, self.offer_link(table, Some(suspect))))
+        let doubts = role
+            .doubts
+            .iter()
+            .filter(|_| !role.is_always_owned && !self.is_shared(table));
+        doubts.filter_map(describe).collect()
     }
 
     /// Returns the forgotten link of a table without a path, or else of the nearest such table above it.
@@ -575,7 +591,7 @@ impl LinkMap {
         let mut seen = BTreeSet::from([table]);
         let mut waiting = VecDeque::from([table]);
         while let Some(table) = waiting.pop_front() {
-            if let Some(problem) = self.find_forgotten_link(table) {
+            if let Some(problem) = self.list_doubts(table, true).into_iter().next() {
                 return Some(problem);
             }
             let links = self.list_links(table).map(|(_, link)| link);
@@ -596,7 +612,7 @@ impl LinkMap {
         let what = format!(
             "it has changed, and has no path to the customer, because {columns} only remembers a choice"
         );
-        Some(self.make_problem(table, what, self.offer_link(table, None)))
+        Some(self.make_problem(table, what, self.offer_path(table)))
     }
 
     /// Lists the `NOT NULL` columns of a table that are named like links, and are none.
@@ -608,6 +624,7 @@ impl LinkMap {
                 name,
                 form,
                 not_null,
+                ..
             } = &own.columns[*column];
             let is_linked = self
                 .list_links(table)

@@ -124,6 +124,11 @@ impl KeyForm {
         matches!(self, Self::Integer | Self::Numeric)
     }
 
+    /// A flag or a time does not.
+    pub(crate) fn may_hold_secret(self) -> bool {
+        !matches!(self, Self::Bytes(oid) if oid.0 != Type::BYTEA.oid())
+    }
+
     /// Whether a foreign key could join two columns of these forms.
     pub(crate) fn is_like(self, other: Self) -> bool {
         self == other && self != Self::Unsupported

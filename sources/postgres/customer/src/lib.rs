@@ -4,12 +4,16 @@
 //! `organization_id` is 42.
 //!
 //! 1. `tables` and `links` find the links of a database: foreign keys, guesses from `names`, and those of the user.
-//! 2. `ranks` chooses the links that decide, and `descriptions` tells the user. The result is a [`LinkMap`].
-//! 3. `binding` reads a row's keys and references, in the forms of `key_form`.
-//! 4. `owners` has the rule that says whose a row is.
+//! 2. `survey` checks each guess against the values.
+//! 3. `ranks` chooses the links that decide, and `people` finds the users and their memberships, both with the words
+//!    of `vocabulary`. The result is a [`LinkMap`], which `descriptions` explains.
+//! 4. `binding` reads a row's keys and references, in the forms of `key_form`.
+//! 5. `owners` has the rule that says whose a row is.
+//! 6. `fates` says what a copy does with each row, and `copied_rows` does it.
+//! 7. `losses` finds what the customer has deleted, and `missing_parents` what must come back with it.
 //!
-//! All of that is pure. Only `parent_search` and `selection` read rows from a backup: the first walks up from
-//! changed rows, for an undo, and the second walks down from the customer, for a copy.
+//! All of that is pure. Only `parent_search` and `selection` read rows from a backup: the first looks rows up, and
+//! the second walks down from the customer, for a copy.
 //!
 //! | term | meaning |
 //! |---|---|
@@ -18,26 +22,35 @@
 //! | target | the columns of a parent to which links refer |
 //! | reference | a row's value of a link |
 //! | path | the deciding links that lead from a table to the root |
+//! | stranger | a row that a copy must not have, although it may refer to it |
 
 mod binding;
+mod copied_rows;
 mod descriptions;
+mod fates;
 mod key_form;
 mod link_map;
 mod links;
+mod losses;
 mod missing_parents;
 pub mod names;
 mod owners;
 mod parent_search;
+mod people;
 mod ranks;
 mod selection;
+mod survey;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod vocabulary;
 
 pub use binding::{RowValues, TableBinding};
+pub use copied_rows::{CopyOptions, CustomerRows, TableCounts};
 pub use descriptions::{LinkDoubts, LinkProblem};
 pub use link_map::{LinkMap, TableId};
+pub use losses::{LossSearch, Losses};
 pub use missing_parents::MissingParents;
 pub use owners::{Owner, OwnerGraph};
 pub use parent_search::StoredState;
-pub use selection::{CustomerRows, TableCounts};
+pub use survey::LinkSurvey;

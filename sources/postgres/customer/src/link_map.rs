@@ -1,6 +1,5 @@
 //! The links of one database, and the rows that stand for the customer.
 
-use holdfast_postgres_schema::Archive;
 use holdfast_postgres_server::layout::Layout;
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_types::customer::{CustomerChoice, NamedRows};
@@ -17,7 +16,7 @@ pub(crate) type LinkId = usize;
 pub(crate) type TargetId = usize;
 
 /// The columns to which links refer.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LinkTarget {
     pub(crate) table: TableId,
     pub(crate) columns: Vec<usize>,
@@ -39,13 +38,34 @@ pub(crate) enum LinkParent {
     ByType(TypeColumn),
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct TypeColumn {
     pub(crate) column: usize,
-    /// The values that the user has explained. `None` means no row of a customer.
+    /// The values that the user or the survey has explained. `None` means no row of a customer.
     pub(crate) given: BTreeMap<String, Option<TargetId>>,
-    /// The parent for a value that names no table.
-    pub(crate) otherwise: Option<TargetId>,
+    /// The values that the survey could not explain, each with the parents that would fit.
+    pub(crate) doubted: BTreeMap<String, Vec<TargetId>>,
+}
+
+/// A column that may be a link, and that decides nothing until the user has settled it.
+#[derive(Debug, Clone)]
+pub(crate) struct DoubtedColumn {
+    pub(crate) column: usize,
+    pub(crate) reason: DoubtReason,
+    /// The parents that it may mean, the likeliest first.
+    pub(crate) candidates: Vec<TargetId>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DoubtReason {
+    /// The table that it is named after has only so many of so many values.
+    Contradicted { found: usize, total: usize },
+    /// Several tables have its name and its values.
+    Ambiguous,
+    /// Some tables have its values, but its name does not say which one it means.
+    Unnamed,
+    /// It is named like a link, and its table had no rows.
+    Unseen,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,20 +83,41 @@ pub(crate) enum LinkRank {
     First,
     /// If no link of the first rank leads to any customer.
     Second,
+    /// If no other link does: it names the person who acted.
+    Actor,
+    OptionalActor,
     Never,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Link {
     pub(crate) table: TableId,
     pub(crate) columns: Vec<usize>,
     pub(crate) parent: LinkParent,
     pub(crate) origin: LinkOrigin,
     pub(crate) rank: LinkRank,
+    /// Whether a null may mean that the parent was deleted.
+    pub(crate) leaves_null: bool,
+    /// Whether its row makes its parent one of the people of the row's owner.
+    pub(crate) is_membership: bool,
+    /// Whether its row is the private data of the person that it leads to, if it leads to one.
+    pub(crate) is_personal: bool,
+}
+
+/// What the rows of a table stand for, if they belong to no customer.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum TableKind {
+    #[default]
+    Things,
+    People,
+    /// The settings or tokens of people.
+    PersonalData,
+    /// What the root belongs to, as a project does to an organisation.
+    Tenants,
 }
 
 /// A table's place among the links.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct TableRole {
     pub(crate) links: Vec<LinkId>,
     /// Its targets that links may refer to.
@@ -90,10 +131,16 @@ pub(crate) struct TableRole {
     pub(crate) order: usize,
     /// The columns of which the user has said that they are no links.
     pub(crate) settled: BTreeSet<usize>,
+    pub(crate) doubts: Vec<DoubtedColumn>,
+    pub(crate) kind: TableKind,
+    /// Whether its rows without any parent are for all customers.
+    pub(crate) has_global_rows: bool,
+    /// The columns with passwords, tokens and second factors, and those that refer to them.
+    pub(crate) secrets: BTreeSet<usize>,
 }
 
 /// How the tables of a database refer to each other, and to one customer.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct LinkMap {
     pub(crate) tables: LinkedTables,
     /// One for each table.
@@ -108,6 +155,8 @@ pub struct LinkMap {
     pub(crate) unfollowed: Vec<usize>,
     /// The links that could lead to the customer, but only remember a choice.
     pub(crate) pointers: Vec<LinkId>,
+    /// Why some optional links of the user were skipped.
+    pub(crate) skipped: Vec<String>,
 }
 
 impl RowKey {
@@ -150,18 +199,7 @@ impl Link {
 }
 
 impl LinkMap {
-    /// Finds the links between the tables that `layouts` store. `archive` has their definitions.
-    ///
-    /// # Errors
-    /// `NotFound` or `InvalidArgument` if `choice` does not fit the tables.
-    pub fn new<'a>(
-        layouts: impl Iterator<Item = &'a Layout>,
-        archive: &Archive,
-        choice: &CustomerChoice,
-    ) -> Result<Self, Fault> {
-        Self::of_tables(LinkedTables::read(layouts, archive), choice)
-    }
-
+    /// Finds the links that definitions and names suggest. None of them decides yet.
     pub(crate) fn of_tables(tables: LinkedTables, choice: &CustomerChoice) -> Result<Self, Fault> {
         let keys = tables
             .all
@@ -181,6 +219,7 @@ impl LinkMap {
             root_keys: BTreeMap::new(),
             unfollowed: Vec::new(),
             pointers: Vec::new(),
+            skipped: Vec::new(),
         };
         for rows in &choice.rows {
             map.add_named_rows(rows)?;
@@ -194,7 +233,6 @@ impl LinkMap {
             );
             return Err(Fault::invalid(message).hint("name it only with its keys"));
         }
-        map.rank_links();
         Ok(map)
     }
 
@@ -294,6 +332,18 @@ impl LinkMap {
         self.targets[self.root].table
     }
 
+    /// Whether a table is the root, or inherits from it.
+    pub(crate) fn is_root(&self, table: TableId) -> bool {
+        self.tables
+            .list_lineage(table)
+            .any(|own| own == self.root_table())
+    }
+
+    /// Lists the links that are in use.
+    pub(crate) fn list_all_links(&self) -> impl Iterator<Item = (LinkId, &Link)> {
+        (0..self.roles.len()).flat_map(|table| self.list_links(table))
+    }
+
     /// Returns a link's parent, unless each row names its own.
     pub(crate) fn find_parent(&self, link: &Link) -> Option<TableId> {
         match link.parent {
@@ -366,7 +416,10 @@ impl LinkMap {
                 None => return self.list_with_path().collect(),
             };
         }
-        parents
+        let families = parents
+            .into_iter()
+            .map(|table| self.tables.list_family(table));
+        families.flatten().collect()
     }
 
     /// Lists the tables whose rows can belong to a customer.
@@ -378,7 +431,7 @@ impl LinkMap {
     #[must_use]
     pub fn list_needed(&self) -> BTreeSet<TableId> {
         let mut neighbours: BTreeMap<TableId, Vec<TableId>> = BTreeMap::new();
-        for (_, link) in (0..self.roles.len()).flat_map(|table| self.list_links(table)) {
+        for (_, link) in self.list_all_links() {
             if let Some(parent) = self.find_parent(link) {
                 neighbours.entry(link.table).or_default().push(parent);
                 neighbours

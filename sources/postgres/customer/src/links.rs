@@ -8,8 +8,10 @@ use crate::key_form::KeyForm;
 use crate::link_map::{
     Link, LinkMap, LinkOrigin, LinkParent, LinkRank, TableId, TargetId, TypeColumn,
 };
-use crate::names::{find_stem, split_words};
-use crate::tables::TableScope;
+use crate::names::{
+    find_stem, has_customer_word, has_reference_ending, is_type_column, split_words, strip_endings,
+};
+use crate::tables::{TableColumn, TableScope};
 
 /// The stems of columns that mean another parent in each table.
 const VAGUE_STEMS: [&str; 10] = [
@@ -17,8 +19,12 @@ const VAGUE_STEMS: [&str; 10] = [
     "target",
 ];
 
+pub(crate) fn is_vague(stem: &[String]) -> bool {
+    VAGUE_STEMS.contains(&stem.concat().as_str())
+}
+
 /// For each name of a column, the parents of the foreign keys on such a column.
-type DeclaredParents = BTreeMap<String, Vec<TargetId>>;
+pub(crate) type DeclaredParents = BTreeMap<String, Vec<TargetId>>;
 
 impl LinkMap {
     pub(crate) fn find_links(&mut self, typed: &[TypedLink]) -> Result<(), Fault> {
@@ -34,13 +40,15 @@ impl LinkMap {
             }
         }
         for link in typed {
-            self.apply_typed(link)?;
+            match self.apply_typed(link) {
+                Err(fault) if link.is_optional => self.skipped.push(fault.message),
+                applied => applied?,
+            }
         }
-        self.list_referenced_targets();
         Ok(())
     }
 
-    fn add_link(
+    pub(crate) fn add_link(
         &mut self,
         table: TableId,
         columns: Vec<usize>,
@@ -54,11 +62,14 @@ impl LinkMap {
             parent,
             origin,
             rank: LinkRank::Never,
+            leaves_null: false,
+            is_membership: false,
+            is_personal: false,
         });
     }
 
     /// Whether some columns have a target's types, by a test of each pair.
-    fn fits(
+    pub(crate) fn fits(
         &self,
         table: TableId,
         columns: &[usize],
@@ -77,17 +88,27 @@ impl LinkMap {
     /// Returns `None` if the key has a column that is not stored, or whose values cannot be compared.
     fn add_foreign_key(&mut self, key: usize) -> Option<()> {
         let key = &self.tables.foreign_keys[key];
-        let table = key.table;
-        let columns = self.tables.all[table].find_columns(&key.columns)?;
+        let (declaring, leaves_null) = (key.table, key.leaves_null);
+        let columns = self.tables.all[declaring].find_columns(&key.columns)?;
         let parent_columns = self.tables.all[key.parent].find_columns(&key.parent_columns)?;
         let target = self.add_target(key.parent, parent_columns, true);
-        self.fits(table, &columns, target, KeyForm::is_like)
+        self.fits(declaring, &columns, target, KeyForm::is_like)
             .then_some(())?;
         let parent = LinkParent::Target(target);
-        // Each partition may have the same key.
-        let is_known = |(_, link): (_, &Link)| link.columns == columns && link.parent == parent;
-        if !self.list_links(table).any(is_known) {
-            self.add_link(table, columns, parent, LinkOrigin::ForeignKey);
+        // The server does not check the key in an heir, but its column means the same.
+        for table in self.tables.list_family(declaring).collect::<Vec<_>>() {
+            // Each partition may have the same key.
+            let is_known = |(_, link): (_, &Link)| link.columns == columns && link.parent == parent;
+            if !self.list_links(table).any(is_known) {
+                let id = self.links.len();
+                self.add_link(
+                    table,
+                    columns.clone(),
+                    parent.clone(),
+                    LinkOrigin::ForeignKey,
+                );
+                self.links[id].leaves_null = leaves_null;
+            }
         }
         Some(())
     }
@@ -104,55 +125,81 @@ impl LinkMap {
     }
 
     fn guess_link(&mut self, table: TableId, column: usize, declared: &DeclaredParents) {
-        let own = &self.tables.all[table];
-        let Some(stem) = find_stem(&own.columns[column].name) else {
-            return;
-        };
-        let named = self.guess_parent(table, column, &stem, declared);
+        let named = self.guess_parent(table, column, declared);
         // In `(org_id, project_id)`, the first column is also a link by itself.
+        let is_to_root = named
+            .as_ref()
+            .is_some_and(|(_, target)| *target == self.root);
         let is_covered = |(_, link): (_, &Link)| {
-            let is_to_root = named
-                .as_ref()
-                .is_some_and(|(_, target)| *target == self.root);
             link.origin == LinkOrigin::ForeignKey
                 && (link.columns == [column] || link.columns.contains(&column) && !is_to_root)
         };
         if self.list_links(table).any(is_covered) {
             return;
         }
-        let type_words = [&stem[..], &["type".to_owned()]].concat();
-        let mut columns = self.tables.all[table].columns.iter();
-        let type_column = columns
-            .position(|other| other.form.is_text() && split_words(&other.name) == type_words);
-        // In OAuth, `client_type` says whether a client has a secret.
-        let type_column = type_column.filter(|_| stem != ["client"]);
-        match (type_column, named) {
-            (Some(type_column), named)
-                if named
-                    .as_ref()
-                    .is_none_or(|(_, target)| *target != self.root) =>
-            {
-                let parent = LinkParent::ByType(TypeColumn {
+        let (columns, parent) = match (self.find_type_column(table, column), named) {
+            (Some(type_column), named) if named.as_ref().is_none_or(|(all, _)| all.len() == 1) => {
+                let types = TypeColumn {
                     column: type_column,
-                    given: BTreeMap::new(),
-                    otherwise: named
-                        .filter(|(columns, _)| columns.len() == 1)
-                        .map(|(_, target)| target),
-                });
-                self.add_link(table, vec![column], parent, LinkOrigin::Guess);
+                    ..TypeColumn::default()
+                };
+                (vec![column], LinkParent::ByType(types))
             }
-            (_, Some((columns, target))) => self.add_link(
-                table,
-                columns,
-                LinkParent::Target(target),
-                LinkOrigin::Guess,
-            ),
-            (_, None) => {}
-        }
+            (_, Some((columns, target))) => (columns, LinkParent::Target(target)),
+            (_, None) => return,
+        };
+        self.add_link(table, columns, parent, LinkOrigin::Guess);
+    }
+
+    /// Finds the column that may say to which table another one refers.
+    fn find_type_column(&self, table: TableId, column: usize) -> Option<usize> {
+        let own = &self.tables.all[table];
+        let name = &own.columns[column].name;
+        let prefix = name
+            .strip_suffix("object_id")
+            .or(name.strip_suffix("object_pk"));
+        let content_type =
+            prefix.and_then(|prefix| own.find_column(&format!("{prefix}content_type_id")));
+        content_type.or_else(|| {
+            let stem = find_stem(name)?;
+            let is_typing = |other: &TableColumn| {
+                other.form.can_name(KeyForm::Text) && is_type_column(&other.name, &stem)
+            };
+            own.columns.iter().position(is_typing)
+        })
     }
 
     /// Returns the link's columns and its target, if a column's name and type suggest one.
-    fn guess_parent(
+    pub(crate) fn guess_parent(
+        &mut self,
+        table: TableId,
+        column: usize,
+        declared: &DeclaredParents,
+    ) -> Option<(Vec<usize>, TargetId)> {
+        let own = &self.tables.all[table];
+        let name = &own.columns[column].name;
+        // The customer is named by a column such as `org_id`, which other tables have too.
+        let root = &self.targets[self.root];
+        let is_namesake = !root.is_unique
+            && matches!(root.columns[..], [only] if self.tables.all[root.table].columns[only].name == *name)
+            && (has_reference_ending(name) || has_customer_word(name));
+        let stem =
+            find_stem(name).or_else(|| has_reference_ending(name).then(|| strip_endings(name)));
+        let (columns, target) = if is_namesake {
+            (vec![column], self.root)
+        } else {
+            self.guess_by_stem(table, column, &stem?, declared)?
+        };
+        let is_own_key = self
+            .tables
+            .list_lineage(table)
+            .any(|own| own == self.targets[target].table)
+            && self.targets[target].columns == columns;
+        (!is_own_key && self.fits(table, &columns, target, KeyForm::is_like))
+            .then_some((columns, target))
+    }
+
+    fn guess_by_stem(
         &mut self,
         table: TableId,
         column: usize,
@@ -160,30 +207,26 @@ impl LinkMap {
         declared: &DeclaredParents,
     ) -> Option<(Vec<usize>, TargetId)> {
         let own = &self.tables.all[table];
-        let noun = stem.concat();
-        let is_vague = VAGUE_STEMS.contains(&noun.as_str());
         let others = declared.get(&own.columns[column].name).map(Vec::as_slice);
         let named = self.tables.nouns.find_for_column(stem, &own.name);
-        let (columns, target) = match (named, others.unwrap_or_default()) {
+        match (named, others.unwrap_or_default()) {
             (_, [first, rest @ ..])
-                if !is_vague && !rest.is_empty() && rest.iter().all(|other| other == first) =>
+                if !is_vague(stem)
+                    && !rest.is_empty()
+                    && rest.iter().all(|other| other == first) =>
             {
-                (vec![column], *first)
+                Some((vec![column], *first))
             }
             // `devices.device_id` numbers the table's own rows.
-            (Some(parent), _) if parent == table => return None,
-            (Some(parent), _) => self.match_key(table, column, parent)?,
-            (None, _) if noun == "parent" => self.match_key(table, column, table)?,
-            (None, _) => return None,
-        };
-        let is_own_key =
-            self.targets[target].table == table && self.targets[target].columns == columns;
-        (!is_own_key && self.fits(table, &columns, target, KeyForm::is_like))
-            .then_some((columns, target))
+            (Some(parent), _) if parent == table => None,
+            (Some(parent), _) => self.match_key(table, column, parent),
+            (None, _) if stem == ["parent"] => self.match_key(table, column, table),
+            (None, _) => None,
+        }
     }
 
     /// Pairs a column with the key of the table that it is named after.
-    fn match_key(
+    pub(crate) fn match_key(
         &mut self,
         table: TableId,
         column: usize,
@@ -248,6 +291,7 @@ impl LinkMap {
         }
         let name = self.tables.spell(table, &columns);
         match (&typed.type_value, target) {
+            (None, None) if columns.is_empty() && typed.is_optional && self.is_root(table) => {}
             (None, None) if columns.is_empty() => {
                 let scope = &mut self.tables.all[table].scope;
                 if *scope == TableScope::Linked {
@@ -290,6 +334,22 @@ impl LinkMap {
         target: TargetId,
     ) -> Result<(), Fault> {
         self.check_types(table, &columns, target)?;
+        // `users.id=staffings.user_id` says that staffings are memberships.
+        let other = self.targets[target].clone();
+        if self.has_people(table)
+            && columns == self.tables.all[table].key
+            && target != other.table
+            && !self.is_root(table)
+        {
+            self.replace_link(other.table, other.columns, table)
+                .is_membership = true;
+        } else {
+            self.replace_link(table, columns, target);
+        }
+        Ok(())
+    }
+
+    fn replace_link(&mut self, table: TableId, columns: Vec<usize>, target: TargetId) -> &mut Link {
         let parent = LinkParent::Target(target);
         let is_replaced = |link: &Link| {
             link.columns == columns && (link.origin == LinkOrigin::Guess || link.parent == parent)
@@ -297,8 +357,9 @@ impl LinkMap {
         self.roles[table]
             .links
             .retain(|id| !is_replaced(&self.links[*id]));
+        let id = self.links.len();
         self.add_link(table, columns, parent, LinkOrigin::User);
-        Ok(())
+        &mut self.links[id]
     }
 
     /// Forgets a guess. A foreign key only stops deciding, because a copy still needs its parents.
@@ -331,8 +392,7 @@ impl LinkMap {
             self.stop_links(table, &[id_column]);
             let parent = LinkParent::ByType(TypeColumn {
                 column: type_column,
-                given: BTreeMap::new(),
-                otherwise: None,
+                ..TypeColumn::default()
             });
             self.add_link(table, vec![id_column], parent, LinkOrigin::User);
         }
@@ -351,24 +411,25 @@ impl LinkMap {
     }
 
     /// Records for each table the targets by which its rows may be referred to.
-    fn list_referenced_targets(&mut self) {
+    pub(crate) fn list_referenced_targets(&mut self) {
         let mut referenced = BTreeSet::from([self.root]);
-        let mut has_type_column = false;
-        for id in self.roles.iter().flat_map(|role| &role.links) {
-            match &self.links[*id].parent {
+        for (_, link) in self.list_all_links() {
+            match &link.parent {
                 LinkParent::Target(target) => referenced.extend([*target]),
                 LinkParent::ByType(own) => {
-                    has_type_column = true;
-                    referenced.extend(own.given.values().flatten().chain(&own.otherwise));
+                    let keys = 0..self.roles.len();
+                    referenced.extend(keys.filter(|key| self.targets[*key].columns.len() == 1));
+                    referenced.extend(own.given.values().flatten());
                 }
             }
         }
+        let mut by_table = vec![BTreeSet::new(); self.roles.len()];
+        for target in referenced {
+            by_table[self.targets[target].table].insert(target);
+        }
         for (table, role) in self.roles.iter_mut().enumerate() {
-            if has_type_column && self.targets[table].columns.len() == 1 {
-                referenced.insert(table);
-            }
-            role.targets.insert(table);
-            role.targets.retain(|target| referenced.contains(target));
+            let lineage = self.tables.list_lineage(table);
+            role.targets = lineage.flat_map(|own| &by_table[own]).copied().collect();
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Knows how ORMs name the columns and the values that refer to a table.
 
 use holdfast_postgres_server::qualified_name::QualifiedName;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::TableId;
 
@@ -13,6 +13,8 @@ const REFERENCE_WORDS: [&str; 5] = ["ids", "uuids", "ref", "fk", "key"];
 
 /// Words that say at which end of a relation a row is, as in `issue_from_id`.
 const END_WORDS: [&str; 6] = ["a", "b", "from", "left", "right", "to"];
+
+const TYPE_WORDS: [&str; 5] = ["class", "kind", "model", "table", "type"];
 
 /// What applications call a customer, whatever its table is called.
 const CUSTOMER_WORDS: [&str; 4] = ["tenant", "customer", "owner", "account"];
@@ -136,21 +138,51 @@ pub fn is_named_after(column: &str, table: &str) -> bool {
     find_stem(column).is_some_and(is_ending)
 }
 
+/// Splits the name of a class into its modules and its own name, each in lower case and without underscores.
+pub(crate) fn split_class(class: &str) -> Vec<String> {
+    let parts = class.split([':', '\\', '.', '/']);
+    parts.map(|part| split_words(part).concat()).collect()
+}
+
+/// Whether a column says to which table the column with some stem refers, as `owner_type` does for `owner_id`.
+pub(crate) fn is_type_column(column: &str, stem: &[String]) -> bool {
+    let words = split_words(column);
+    matches!(words.strip_prefix(stem), Some([word]) if TYPE_WORDS.contains(&word.as_str()))
+}
+
 /// Finds tables by the nouns that they are named after.
-#[derive(Debug, Default)]
-pub(crate) struct TableNouns(BTreeMap<String, Vec<(String, TableId)>>);
+#[derive(Debug, Clone, Default)]
+pub(crate) struct TableNouns {
+    /// Each table with its schema.
+    by_name: BTreeMap<String, Vec<(String, TableId)>>,
+    /// The tables by the last words of their names: `oauth_clients` is under `clients`.
+    by_ending: BTreeMap<String, Vec<TableId>>,
+}
 
 impl TableNouns {
     pub(crate) fn add(&mut self, name: &QualifiedName, table: TableId) {
-        let tables = self.0.entry(split_words(&name.name).concat()).or_default();
+        let words = split_words(&name.name);
+        let tables = self.by_name.entry(words.concat()).or_default();
         tables.push((name.schema.clone(), table));
+        for first in 1..words.len() {
+            self.by_ending
+                .entry(words[first..].concat())
+                .or_default()
+                .push(table);
+        }
+    }
+
+    /// Lists the tables whose names have further words before a noun.
+    pub(crate) fn list_ending_with(&self, noun: &str) -> BTreeSet<TableId> {
+        let tables = list_table_names(noun).filter_map(|name| self.by_ending.get(&name));
+        tables.flatten().copied().collect()
     }
 
     /// Finds the table of a noun: the one in `schema`, or else the only one.
     pub(crate) fn find(&self, noun: &str, schema: &str) -> Option<TableId> {
         let mut names: Vec<String> = list_table_names(noun).collect();
         names.dedup();
-        let tables = names.iter().filter_map(|name| self.0.get(name));
+        let tables = names.iter().filter_map(|name| self.by_name.get(name));
         let tables: Vec<_> = tables.flatten().collect();
         let near = tables.iter().find(|(own, _)| own == schema);
         match (near, &tables[..]) {
@@ -183,10 +215,7 @@ impl TableNouns {
 
     /// Finds the table of a class, such as `Shop::Order` or `App\Models\Order`.
     pub(crate) fn find_for_class(&self, class: &str, child: &QualifiedName) -> Option<TableId> {
-        let parts: Vec<String> = class
-            .split([':', '\\', '.', '/'])
-            .map(|part| split_words(part).concat())
-            .collect();
+        let parts = split_class(class);
         let mut nouns = (0..parts.len()).map(|first| parts[first..].concat());
         nouns.find_map(|noun| self.find(&noun, &child.schema))
     }

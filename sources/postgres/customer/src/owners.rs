@@ -1,8 +1,8 @@
 //! Decides whose a row is.
 //!
 //! A row of the root is the customer's if it was named, and else another customer's. Any other row has the owner of
-//! the parents of its first links. If none of those has an owner, its second links decide. If the parents have
-//! different owners, the row is disputed.
+//! the parents of its first links. If none of those has an owner, the links of the next rank decide. If the parents
+//! have different owners, the row is disputed.
 //!
 //! The graph has only the rows that some question needs. It says which keys it lacks, and its user finds their rows.
 
@@ -58,7 +58,7 @@ pub(crate) struct Vote {
 pub(crate) type Votes = SmallVec<Vote, 4>;
 
 /// What links see of a row. Rows that look alike are one.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct RowFacts {
     pub(crate) table: TableId,
     pub(crate) is_named: bool,
@@ -188,6 +188,31 @@ impl OwnerGraph {
         self.keys[id].has_row
     }
 
+    pub(crate) fn is_searched(&self, id: KeyId) -> bool {
+        self.keys[id].is_searched
+    }
+
+    /// Returns the facts of a row with all its links, unless the graph lacks one of its keys or references.
+    pub(crate) fn find_facts(
+        &self,
+        binding: &mut TableBinding,
+        row: &RowValues<'_>,
+    ) -> Option<RowFacts> {
+        let keys = binding.list_keys(row);
+        let keys: BTreeSet<_> = keys
+            .iter()
+            .map(|key| self.find_id(key))
+            .collect::<Option<_>>()?;
+        let references = binding.list_references(row, true).into_iter();
+        let references = references.map(|(link, key)| Some((link, self.find_id(&key)?)));
+        Some(RowFacts {
+            table: binding.table,
+            references: references.collect::<Option<_>>()?,
+            is_named: binding.is_named(row),
+            keys: keys.into_iter().collect(),
+        })
+    }
+
     /// Returns the facts of a row, which has its `other_key` besides those that links refer to.
     pub(crate) fn read_facts(
         &mut self,
@@ -279,7 +304,7 @@ impl OwnerGraph {
     fn find_own_owner(&self, table: TableId, is_named: bool, has_votes: bool) -> Owner {
         if is_named {
             Owner::Customer
-        } else if table == self.map.root_table() && !has_votes {
+        } else if self.map.is_root(table) && !has_votes {
             Owner::Another
         } else {
             Owner::Nobody
@@ -345,17 +370,14 @@ impl OwnerGraph {
 
     /// Finds the owner of every key. Call it when no key is wanted any more.
     pub fn solve(&mut self) {
-        let reached = self.spread_owners(|_| LinkRank::Second);
+        let reached = self.spread_owners(|_| LinkRank::OptionalActor);
         let owners = self.spread_owners(|row| {
-            let mut first = row
+            let owned = row
                 .references
                 .iter()
-                .filter(|(link, _)| self.map.links[*link].rank == LinkRank::First);
-            if first.any(|(_, parent)| reached[*parent] != Owner::Nobody) {
-                LinkRank::First
-            } else {
-                LinkRank::Second
-            }
+                .filter(|(_, parent)| reached[*parent] != Owner::Nobody);
+            let ranks = owned.map(|(link, _)| self.map.links[*link].rank);
+            ranks.fold(LinkRank::OptionalActor, Ord::min)
         });
         for (node, owner) in self.keys.iter_mut().zip(owners) {
             node.owner = owner;

@@ -1,20 +1,26 @@
 //! Reads the rows that a graph wants from a backup, by their keys where it can.
 
+use futures::TryStreamExt;
 use holdfast_postgres_layer::fingerprint::RowForms;
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_server::copy::rows_of;
 use holdfast_postgres_server::layout::Layout;
 use holdfast_postgres_state::table_rows::{FilledSink, fill};
 use holdfast_postgres_state::{
-    DatabaseState, KeySet, RowBlock, RowLookup, SelectedRelation, StateTable,
+    DatabaseState, KeySet, RowBlock, RowLookup, SelectedRelation, StateTable, TableItem,
 };
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use crate::binding::{RowValues, TableBinding};
 use crate::key_form::to_stored;
 use crate::link_map::{LinkMap, TableId, TargetId};
 use crate::owners::{KeyId, OwnerGraph, RowFacts};
+use crate::survey::LinkSurvey;
+
+/// The number of a relation's first rows from which a survey takes its values.
+const SAMPLED_ROWS: u64 = 10_000;
 
 /// A state of a database, and the backup that has its rows.
 #[derive(Clone, Copy)]
@@ -126,7 +132,10 @@ impl KeySearch {
     /// Searches one state, and forgets the keys that it has. Returns whether it has the table.
     async fn search(mut self, source: StoredState<'_>) -> Result<(Self, bool), Fault> {
         let map = self.graph.map.clone();
-        let parts = source.list_parts(&map, map.targets[self.target].table);
+        let family = map.tables.list_family(map.targets[self.target].table);
+        let parts: Vec<_> = family
+            .flat_map(|table| source.list_parts(&map, table))
+            .collect();
         for relation in &parts {
             if let Some(binding) = TableBinding::of(&map, &relation.layout) {
                 let keys = self.list_stored_keys(&binding, &relation.layout);
@@ -169,6 +178,78 @@ impl OwnerGraph {
             if !is_read {
                 self.unread.insert(self.map.targets[target].table);
             }
+        }
+        Ok(self)
+    }
+}
+
+impl RowVisitor for LinkSurvey {
+    fn visit(&mut self, binding: &mut TableBinding, row: &RowValues<'_>) -> Result<(), Fault> {
+        self.add_row(binding, row);
+        Ok(())
+    }
+}
+
+impl LinkSurvey {
+    /// Reads the values that the guesses need, and returns the links that hold. A key counts if any state has it.
+    ///
+    /// # Errors
+    /// As [`OwnerGraph::find_parents`].
+    pub async fn run(mut self, sources: &[StoredState<'_>]) -> Result<Arc<LinkMap>, Fault> {
+        let map = Arc::clone(&self.map);
+        for (table, is_whole) in self.list_sampled() {
+            for source in sources {
+                for relation in source.list_parts(&map, table) {
+                    self = match TableBinding::of(&map, &relation.layout) {
+                        Some(binding) if is_whole => {
+                            source.visit(relation, binding, None, self).await?
+                        }
+                        Some(binding) => Box::pin(self.sample(*source, relation, binding)).await?,
+                        None => self,
+                    };
+                }
+            }
+        }
+        let mut keys = Vec::new();
+        self.conclude(&mut |key| {
+            keys.push(key);
+            false
+        });
+        let mut graph = OwnerGraph::new(&map);
+        for key in keys {
+            let id = graph.add_key(key)?;
+            graph.want(id);
+        }
+        let graph = graph.find_parents(sources).await?;
+        Ok(Arc::new(self.conclude(&mut |key| {
+            graph.find_id(&key).is_some_and(|id| graph.has_row(id))
+        })))
+    }
+
+    async fn sample(
+        mut self,
+        StoredState { state, lookup }: StoredState<'_>,
+        relation: &SelectedRelation,
+        binding: TableBinding,
+    ) -> Result<Self, Fault> {
+        let table = lookup
+            .open_keys(StateTable { state, relation }, None)
+            .await?;
+        let mut items = table.read(RowForms::counting(), lookup.layer_reader, Ok);
+        let mut rows = 0;
+        // A rare column may have its first value late.
+        while (rows < SAMPLED_ROWS || self.lacks_values(binding.table))
+            && let Some(TableItem::Rows(block, _)) = items.try_next().await?
+        {
+            rows += block.rows;
+            let (binding, columns) = (binding.clone(), relation.layout.columns.len());
+            let sampling = move || {
+                for row in rows_of(&block.bytes, columns) {
+                    self.add_row(&binding, &RowValues::of(row?));
+                }
+                Ok::<_, Fault>(self)
+            };
+            self = lookup.scratch_dirs.env().blocking(sampling).await?;
         }
         Ok(self)
     }

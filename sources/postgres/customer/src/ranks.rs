@@ -1,24 +1,29 @@
 //! Chooses the links that say whose a row is.
 //!
-//! A comment has a task and an author. Both columns are `NOT NULL`, so both decide, and a guest's comment is disputed.
-//! If the author is optional, only the task decides. The shortest path would be a bad rule: it leads through the author.
+//! A task has a project and an assignee. The project is `NOT NULL`, so it alone decides. The shortest path would be a
+//! bad rule: it leads through the assignee.
+//!
+//! A comment has a task and an author. The author only says who acted, so a guest's comment goes with its task.
 
 use std::collections::BTreeSet;
 
-use crate::link_map::{Link, LinkId, LinkMap, LinkOrigin, LinkParent, LinkRank, TableId};
+use crate::link_map::{Link, LinkId, LinkMap, LinkOrigin, LinkRank, TableId};
 use crate::names::{find_stem, is_pointer};
 use crate::tables::TableScope;
+use crate::vocabulary::{is_actor_column, is_content_table, is_membership_table};
 
 impl LinkMap {
     pub(crate) fn rank_links(&mut self) {
-        let all = self.roles.iter().flat_map(|role| &role.links).copied();
+        self.list_referenced_targets();
+        let all = self.list_all_links().map(|(id, _)| id);
         let (pointers, usable): (Vec<_>, Vec<_>) = all
             .filter(|id| self.may_decide(&self.links[*id]))
             .partition(|id| self.is_pointer(&self.links[*id]));
         self.find_paths(&usable);
         self.find_always_owned(&usable);
-        for id in usable {
-            self.links[id].rank = self.choose_rank(&self.links[id]);
+        let usable = BTreeSet::from_iter(usable);
+        for id in &usable {
+            self.links[*id].rank = self.choose_rank(&self.links[*id], &usable);
         }
         let is_worth_telling = |id: &LinkId| {
             let link = &self.links[*id];
@@ -35,16 +40,16 @@ impl LinkMap {
             link.origin == LinkOrigin::User && self.find_parent(link) == Some(root);
         link.origin != LinkOrigin::StoppedKey
             && self.tables.all[link.table].scope == TableScope::Linked
-            && (link.table != root || is_wanted_tree)
+            && (!self.is_root(link.table) || is_wanted_tree)
     }
 
-    fn is_required(&self, link: &Link) -> bool {
+    pub(crate) fn is_required(&self, link: &Link) -> bool {
         let columns = &self.tables.all[link.table].columns;
         link.columns.iter().all(|column| columns[*column].not_null)
     }
 
     /// Whether a link is named after its parent and nothing else, as `organization_id` is.
-    fn is_plainly_named(&self, link: &Link) -> bool {
+    pub(crate) fn is_plainly_named(&self, link: &Link) -> bool {
         let own = &self.tables.all[link.table];
         let parent = self.find_parent(link);
         link.columns.iter().any(|column| {
@@ -90,8 +95,11 @@ impl LinkMap {
 
     /// Gives a path to each table with a link to one that has a path, the nearest tables first.
     fn find_paths(&mut self, usable: &[LinkId]) {
-        let root = self.root_table();
-        self.roles[root].has_path = true;
+        for table in 0..self.roles.len() {
+            let is_root = self.is_root(table);
+            self.roles[table].has_path = is_root;
+            self.roles[table].is_always_owned = is_root;
+        }
         loop {
             let is_next = |id: &LinkId| {
                 !self.has_path(self.links[*id].table) && self.leads_to_path(&self.links[*id])
@@ -109,15 +117,8 @@ impl LinkMap {
     }
 
     fn find_always_owned(&mut self, usable: &[LinkId]) {
-        let root = self.root_table();
-        self.roles[root].is_always_owned = true;
-        let is_certain = |id: &&LinkId| {
-            let link = &self.links[**id];
-            // Without a foreign key, the parent may be gone.
-            self.is_required(link) && link.origin == LinkOrigin::ForeignKey
-                || self.is_direct_link(link)
-        };
-        let certain = usable.iter().filter(is_certain).map(|id| &self.links[*id]);
+        let links = usable.iter().map(|id| &self.links[*id]);
+        let certain = links.filter(|link| self.is_certain(link));
         let certain: Vec<_> = certain
             .filter_map(|link| Some((link.table, self.find_parent(link)?)))
             .collect();
@@ -143,44 +144,73 @@ impl LinkMap {
             && self.find_parent(link) == Some(self.root_table())
     }
 
-    fn choose_rank(&self, link: &Link) -> LinkRank {
-        let has_direct_link = self
+    /// Whether each row has a parent by a link. Without a foreign key, the parent may be gone.
+    fn is_certain(&self, link: &Link) -> bool {
+        self.is_required(link) && link.origin == LinkOrigin::ForeignKey || self.is_direct_link(link)
+    }
+
+    /// Whether a link names a person who did something, and not the person whose its row is.
+    fn names_actor(&self, link: &Link) -> bool {
+        let own = &self.tables.all[link.table];
+        let is_person = |parent| !self.is_root(parent) && self.has_logins(parent);
+        link.origin != LinkOrigin::User
+            && self.find_parent(link).is_some_and(is_person)
+            && (is_content_table(&own.name.name)
+                || is_membership_table(&own.name.name)
+                || link
+                    .columns
+                    .iter()
+                    .any(|column| is_actor_column(&own.columns[*column].name)))
+    }
+
+    fn choose_rank(&self, link: &Link, usable: &BTreeSet<LinkId>) -> LinkRank {
+        let others = self
             .list_links(link.table)
-            .any(|(_, other)| self.is_direct_link(other));
+            .filter(|(id, _)| usable.contains(id));
+        let others: Vec<&Link> = others.map(|(_, other)| other).collect();
+        let has_direct_link = others.iter().any(|other| self.is_direct_link(other));
+        let is_anchored = others.iter().any(|other| {
+            let is_owned =
+                |parent: TableId| parent != link.table && self.roles[parent].is_always_owned;
+            self.is_certain(other)
+                && !self.names_actor(other)
+                && self.find_parent(other).is_some_and(is_owned)
+        });
         let is_to_root = self.find_parent(link) == Some(self.root_table());
         let is_tree = self.find_parent(link) == Some(link.table);
-        let is_first = match link.origin {
-            _ if !self.leads_to_path(link) => return LinkRank::Never,
-            LinkOrigin::User => true,
+        let rank = match link.origin {
+            _ if !self.leads_to_path(link) => LinkRank::Never,
+            LinkOrigin::User => LinkRank::First,
             // A guess is not worth a dispute, if the row names its customer.
-            LinkOrigin::Guess if has_direct_link && !is_to_root => return LinkRank::Never,
-            _ if self.is_required(link) => !is_tree,
-            _ => is_to_root && !has_direct_link && self.is_plainly_named(link),
+            LinkOrigin::Guess if has_direct_link && !is_to_root => LinkRank::Never,
+            _ if self.names_actor(link) && self.is_required(link) => LinkRank::Actor,
+            _ if self.names_actor(link) => LinkRank::OptionalActor,
+            _ if self.is_required(link) && !is_tree => LinkRank::First,
+            _ if is_to_root && !has_direct_link && self.is_plainly_named(link) => LinkRank::First,
+            _ => LinkRank::Second,
         };
-        if is_first {
-            LinkRank::First
-        } else if self.roles[link.table].is_always_owned {
+        if rank != LinkRank::First && is_anchored {
             LinkRank::Never
         } else {
-            LinkRank::Second
+            rank
         }
     }
 
-    /// Numbers the tables so that parents come first. A table with a type column comes as late as it can.
+    /// Numbers the tables so that parents come first, and deciding ones before all. A table with a type column comes as
+    /// late as it can.
     fn order_tables(&mut self) {
         let mut left: BTreeSet<TableId> = self.list_with_path().collect();
+        left.retain(|table| !self.is_root(*table));
         let mut order = 0;
         while let Some(first) = left.first() {
             let count_awaited = |table: &TableId| {
-                let awaited = self
-                    .list_deciding(*table)
-                    .map(|(_, link)| match link.parent {
-                        LinkParent::Target(target) => {
-                            let parent = self.targets[target].table;
-                            2 * usize::from(parent != *table && left.contains(&parent))
-                        }
-                        LinkParent::ByType(_) => 1,
-                    });
+                let awaited = self.list_links(*table).map(|(_, link)| {
+                    let weight = match self.find_parent(link) {
+                        Some(parent) => 2 * usize::from(parent != *table && left.contains(&parent)),
+                        None => 1,
+                    };
+                    if link.decides() { 100 * weight } else { weight }
+                });
                 awaited.sum::<usize>()
             };
             let mut next: Vec<TableId> = left

@@ -1,7 +1,8 @@
 //! The tables of a database as links see them: a partitioned table is one, with the rows of all its partitions.
 
 use holdfast_postgres_log::summary::is_orm_table;
-use holdfast_postgres_schema::{Archive, Entry};
+use holdfast_postgres_mask::MaskedTables;
+use holdfast_postgres_schema::{Archive, Clause, Entry, Kind};
 use holdfast_postgres_server::layout::{Handling, Layout, Oid, WholeReason};
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_types::customer::TypedName;
@@ -12,11 +13,16 @@ use crate::TableId;
 use crate::key_form::{KeyForm, UserTypes};
 use crate::names::{TableNouns, split_words};
 
+/// Django's table of its models.
+pub(crate) const CONTENT_TYPES: &str = "django_content_type";
+
 #[derive(Debug, Clone)]
 pub(crate) struct TableColumn {
     pub(crate) name: String,
     pub(crate) form: KeyForm,
     pub(crate) not_null: bool,
+    /// Whether no check forbids a null either.
+    pub(crate) allows_null: bool,
 }
 
 /// Whether links decide about a table's rows.
@@ -29,27 +35,33 @@ pub(crate) enum TableScope {
     Whole,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct LinkedTable {
     pub(crate) name: QualifiedName,
     pub(crate) columns: Vec<TableColumn>,
     /// The indexes of the primary key's columns.
     pub(crate) key: Vec<usize>,
+    /// The columns of its other unique keys.
+    pub(crate) unique_keys: Vec<Vec<usize>>,
+    /// The table from which it inherits. Its columns begin with that table's.
+    pub(crate) ancestor: Option<TableId>,
     pub(crate) is_partitioned: bool,
     pub(crate) scope: TableScope,
 }
 
 /// A foreign key between two tables that have rows.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct DeclaredKey {
     pub(crate) table: TableId,
     pub(crate) columns: Vec<String>,
     pub(crate) parent: TableId,
     pub(crate) parent_columns: Vec<String>,
+    /// Whether the deletion of a parent leaves a null.
+    pub(crate) leaves_null: bool,
 }
 
 /// The tables of one database.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct LinkedTables {
     pub(crate) all: Vec<LinkedTable>,
     pub(crate) foreign_keys: Vec<DeclaredKey>,
@@ -77,6 +89,10 @@ impl LinkedTable {
             .or_else(|| self.columns.iter().position(is_alike))
     }
 
+    pub(crate) fn list_column_names(&self) -> impl Iterator<Item = &str> {
+        self.columns.iter().map(|column| column.name.as_str())
+    }
+
     /// Returns its name for a message.
     pub(crate) fn show(&self) -> String {
         printable(&self.name.to_string())
@@ -85,44 +101,87 @@ impl LinkedTable {
 
 impl LinkedTables {
     /// `layouts` are the relations with rows.
-    pub(crate) fn read<'a>(layouts: impl Iterator<Item = &'a Layout>, archive: &Archive) -> Self {
+    pub(crate) fn read(layouts: &[&Layout], archive: &Archive) -> Self {
         let entries = || archive.entries.iter();
-        let attachments = entries().filter_map(Entry::read_attachment);
-        let parents: BTreeMap<_, _> = attachments
-            .map(|(parent, partition)| (partition, parent))
-            .collect();
-        let find_top = |name: QualifiedName| {
-            let ancestors = std::iter::successors(parents.get(&name), |name| parents.get(name));
-            ancestors.last().cloned().unwrap_or(name)
-        };
+        let definitions = MaskedTables::read(layouts.iter().copied(), archive);
         let keys: BTreeMap<_, _> = entries().filter_map(Entry::read_primary_key).collect();
         let types = UserTypes::new(archive);
         let mut tables = Self::default();
         for layout in layouts {
-            let name = find_top(layout.qualified_name());
+            let name = definitions.find_top(layout.qualified_name());
             let table = match tables.by_name.get(&name) {
                 Some(table) => *table,
                 None => {
                     let key = keys.get(&name).or(keys.get(&layout.qualified_name()));
-                    tables.add(describe_table(name, layout, key, &types))
+                    tables.add(describe_table(name, layout, key, &types, &definitions))
                 }
             };
-            tables.parts.insert(layout.oid, (table, layout.clone()));
+            tables.parts.insert(layout.oid, (table, (*layout).clone()));
             tables.by_name.insert(layout.qualified_name(), table);
         }
-        for key in entries().filter_map(Entry::read_foreign_key) {
-            let ends =
-                [key.table, key.parent].map(|name| tables.by_name.get(&find_top(name)).copied());
-            if let [Some(table), Some(parent)] = ends {
+        let by_name = tables.by_name.clone();
+        let find = |name| by_name.get(&definitions.find_top(name)).copied();
+        // pg_dump writes a table after its ancestors.
+        for entry in entries().filter(|entry| entry.kind() == Kind::Table) {
+            let name = QualifiedName::new(entry.schema.as_deref().unwrap_or_default(), &entry.name);
+            if let Some((ancestor, heir)) = entry.read_ancestor().and_then(find).zip(find(name)) {
+                tables.inherit(heir, ancestor);
+            }
+        }
+        for (name, columns) in entries().filter_map(Entry::read_unique_key) {
+            if let Some(table) = find(name).map(|table| &mut tables.all[table]) {
+                let columns = table.find_columns(&columns);
+                table.unique_keys.extend(columns);
+            }
+        }
+        for (entry, key) in entries().filter_map(|entry| Some((entry, entry.read_foreign_key()?))) {
+            if let [Some(table), Some(parent)] = [key.table, key.parent].map(find) {
                 tables.foreign_keys.push(DeclaredKey {
                     table,
                     columns: key.columns,
                     parent,
                     parent_columns: key.parent_columns,
+                    leaves_null: entry.has_clause(Clause::NullOnDelete),
                 });
             }
         }
         tables
+    }
+
+    /// Puts the columns of an ancestor first, so that its links and targets also fit the heir.
+    pub(crate) fn inherit(&mut self, heir: TableId, ancestor: TableId) {
+        let inherited: Vec<String> = self.all[ancestor]
+            .list_column_names()
+            .map(str::to_owned)
+            .collect();
+        let inherited_key = self.all[ancestor].key.clone();
+        let own = &mut self.all[heir];
+        if own.find_columns(&inherited).is_none() {
+            return;
+        }
+        let key: Vec<String> = own
+            .key
+            .iter()
+            .map(|column| own.columns[*column].name.clone())
+            .collect();
+        let find_place = |name: &String| inherited.iter().position(|other| other == name);
+        own.columns
+            .sort_by_key(|column| find_place(&column.name).unwrap_or(usize::MAX));
+        own.key = own
+            .find_columns(&key)
+            .filter(|key| !key.is_empty())
+            .unwrap_or(inherited_key);
+        own.ancestor = Some(ancestor);
+    }
+
+    /// Lists a table and those from which it inherits.
+    pub(crate) fn list_lineage(&self, table: TableId) -> impl Iterator<Item = TableId> {
+        std::iter::successors(Some(table), |table| self.all[*table].ancestor)
+    }
+
+    /// Lists a table and those that inherit from it.
+    pub(crate) fn list_family(&self, table: TableId) -> impl Iterator<Item = TableId> {
+        (0..self.all.len()).filter(move |heir| self.list_lineage(*heir).any(|own| own == table))
     }
 
     pub(crate) fn add(&mut self, table: LinkedTable) -> TableId {
@@ -245,18 +304,24 @@ fn describe_table(
     layout: &Layout,
     key: Option<&Vec<String>>,
     types: &UserTypes<'_>,
+    definitions: &MaskedTables,
 ) -> LinkedTable {
     let columns = layout.columns.iter().map(|column| TableColumn {
         name: column.name.clone(),
         form: types.find_form(column),
         not_null: column.not_null,
+        allows_null: definitions.allows_null(&name, &column.name),
     });
+    let columns = columns.collect();
     let is_whole = is_orm_table(&name.to_string())
+        || [CONTENT_TYPES, "auth_permission"].contains(&name.name.as_str())
         || layout.handling == Handling::Whole(WholeReason::ExtensionConfiguration);
     let mut table = LinkedTable {
         is_partitioned: name != layout.qualified_name(),
         name,
-        columns: columns.collect(),
+        columns,
+        unique_keys: Vec::new(),
+        ancestor: None,
         key: layout.key.clone(),
         scope: if is_whole {
             TableScope::Whole

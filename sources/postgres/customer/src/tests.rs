@@ -3,15 +3,19 @@
 use holdfast_postgres_server::layout::{Column, FileNode, Handling, Layout, Oid};
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_server::tuple::{Field, Tuple};
-use holdfast_types::Fault;
 use holdfast_types::customer::Customer;
+use holdfast_types::{Fault, Timestamp};
 use proptest::prelude::*;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio_postgres::types::Type;
 
+use crate::fates::Fates;
 use crate::key_form::KeyForm;
 use crate::tables::{DeclaredKey, LinkedTable, LinkedTables, TableColumn, TableScope};
-use crate::{LinkDoubts, LinkMap, Owner, OwnerGraph, RowValues, TableBinding};
+use crate::{
+    LinkDoubts, LinkMap, LinkSurvey, LossSearch, Owner, OwnerGraph, RowValues, TableBinding,
+};
 
 /// Reads tables such as `tasks: project_id>projects assignee_id?>users`. Each has the key `id`. A `?` allows nulls,
 /// and `>` is a foreign key. All columns are text.
@@ -35,12 +39,15 @@ fn read_tables(schema: &str) -> LinkedTables {
                 name,
                 form: KeyForm::Text,
                 not_null: !column.ends_with('?'),
+                allows_null: column.ends_with('?'),
             });
         }
         tables.add(LinkedTable {
             name: QualifiedName::new("public", name),
             columns,
             key: vec![0],
+            unique_keys: Vec::new(),
+            ancestor: None,
             is_partitioned: false,
             scope: TableScope::Linked,
         });
@@ -51,6 +58,7 @@ fn read_tables(schema: &str) -> LinkedTables {
             columns: vec![column],
             parent: tables.by_name[&parent],
             parent_columns: vec!["id".to_owned()],
+            leaves_null: false,
         });
     }
     tables
@@ -58,12 +66,32 @@ fn read_tables(schema: &str) -> LinkedTables {
 
 /// `options` are the named rows, and then links.
 fn map_links(schema: &str, options: &str) -> Result<Arc<LinkMap>, Fault> {
+    survey_links(schema, options, &[])
+}
+
+/// Like [`map_links`], with rows against which the guesses are checked.
+fn survey_links(schema: &str, options: &str, rows: &[&str]) -> Result<Arc<LinkMap>, Fault> {
     let mut words = options.split_whitespace().map(str::to_owned);
     let customer = Customer {
         rows: words.next().into_iter().collect(),
         links: words.collect(),
     };
-    LinkMap::of_tables(read_tables(schema), &customer.read()?).map(Arc::new)
+    let mut survey = LinkSurvey::of_tables(read_tables(schema), &customer.read()?)?;
+    let mut keys = BTreeSet::new();
+    for text in rows {
+        let (binding, row) = read_row(survey.map(), text);
+        let row = RowValues::of(row.bytes());
+        survey.add_row(&binding, &row);
+        let targets = survey.map().targets.iter().enumerate();
+        let own = targets.filter(|(_, target)| target.table == binding.table);
+        keys.extend(own.filter_map(|(target, _)| binding.read_key(&row, target)));
+    }
+    Ok(Arc::new(survey.conclude(&mut |key| keys.contains(&key))))
+}
+
+fn list_doubts(map: &LinkMap) -> String {
+    let doubts = (0..map.roles.len()).flat_map(|table| map.list_doubts(table, true));
+    doubts.map(|problem| format!("{problem}\n")).collect()
 }
 
 fn describe(map: &LinkMap, table: &str) -> String {
@@ -153,7 +181,7 @@ fn judge(map: &Arc<LinkMap>, rows: &[impl AsRef<str>]) -> (Vec<Owner>, String) {
 
 const TEAMS: &str = "orgs: owner_id?>users default_project_id?>projects parent_id?>orgs; users: org_id>orgs; \
     projects: org_id>orgs; tasks: project_id>projects assignee_id?>users; comments: task_id>tasks user_id>users; \
-    events: org_id task_id; files: holder_type holder_id; folders: project_id? parent_id?; plans: name; notes: tenant_ref";
+    bookings: task_id>tasks user_id>users; events: org_id task_id; files: holder_type holder_id; folders: project_id? parent_id?; plans: name; notes: tenant_ref";
 
 #[test]
 fn a_path_does_not_lead_over_a_link_that_does_not_decide() {
@@ -172,25 +200,17 @@ fn required_links_decide_and_guesses_are_marked() {
     for (table, path) in [
         ("orgs", "the named rows"),
         ("tasks", "project_id → projects → orgs"),
-        (
-            "comments",
-            "task_id → tasks → projects → orgs, and user_id → users → orgs",
-        ),
+        ("comments", "task_id → tasks → projects → orgs"),
         ("events", "org_id (guessed) → orgs"),
         ("files", "holder_id (guessed) → the table in holder_type"),
         ("plans", ""),
     ] {
         assert_eq!(describe(&map, table), path, "{table}");
     }
-    let forgotten: Vec<_> = (0..map.roles.len())
-        .filter_map(|table| map.find_forgotten_link(table))
-        .collect();
-    assert_eq!(forgotten.len(), 1, "{forgotten:?}");
+    let doubts = list_doubts(&map);
     assert!(
-        forgotten[0]
-            .remedy
-            .contains("`--link notes.tenant_ref=PARENT`"),
-        "{forgotten:?}"
+        doubts.lines().count() == 1 && doubts.contains("`--link notes.tenant_ref=TABLE`"),
+        "{doubts}"
     );
 }
 
@@ -207,29 +227,261 @@ fn a_project_does_not_own_the_organisation_that_remembers_it() {
 }
 
 #[test]
-fn a_guest_makes_a_dispute_that_the_offered_link_settles() {
+fn a_guests_comment_goes_with_its_task_and_a_booking_is_disputed() {
     let rows = [
-        "users 1 7",
         "users 2 9",
         "projects 1 7",
         "tasks 1 1 2",
-        "comments 1 1 1",
-        "comments 2 1 2",
+        "comments 1 1 2",
+        "bookings 1 1 2",
     ];
     let (owners, problems) = judge(&map_links(TEAMS, "orgs=7").expect("a map"), &rows);
     assert_eq!(
-        owners[3..],
+        owners[2..],
         [Owner::Customer, Owner::Customer, Owner::Disputed]
     );
     assert!(
-        problems.contains("`--link comments.user_id=` lets task_id decide"),
+        problems.contains("`--link bookings.user_id=` lets task_id decide"),
         "{problems}"
     );
     let settled = judge(
-        &map_links(TEAMS, "orgs=7 comments.user_id=").expect("a map"),
+        &map_links(TEAMS, "orgs=7 bookings.user_id=").expect("a map"),
         &rows,
     );
-    assert_eq!((settled.0[5], settled.1.as_str()), (Owner::Customer, ""));
+    assert_eq!((settled.0[4], settled.1.as_str()), (Owner::Customer, ""));
+}
+
+#[test]
+fn the_values_confirm_a_guess_or_stop_it() {
+    const RANDOM: &str = "cmd3kq81x0000uvw9h4c2";
+    let schema = "orgs: name; clients: org_id>orgs; oauth_clients: name; tokens: client_id?; boards: above_ref?";
+    let parents = [
+        "orgs 7",
+        "clients 1 7",
+        "clients 2 7",
+        "oauth_clients 2",
+        "oauth_clients 3",
+    ];
+    let (random_parent, random_child) =
+        (format!("clients {RANDOM} 7"), format!("boards 1 {RANDOM}"));
+    for (rows, table, path, doubt) in [
+        (
+            &["tokens 1 1", "boards 1 -"][..],
+            "tokens",
+            "client_id (guessed) → clients → orgs",
+            "",
+        ),
+        (&["tokens 1 3", "boards 1 x"], "tokens", "", ""),
+        (
+            &["tokens 1 2"],
+            "tokens",
+            "",
+            "`--link tokens.client_id=clients` or `--link tokens.client_id=oauth_clients`",
+        ),
+        (
+            &["tokens 1 1", "tokens 2 80", "tokens 3 90"],
+            "tokens",
+            "",
+            "clients, which has only 1 of 3 values",
+        ),
+        (
+            &["boards 1 1"],
+            "boards",
+            "",
+            "`--link boards.above_ref=clients`",
+        ),
+        (
+            &[&random_parent, &random_child],
+            "boards",
+            "above_ref (guessed) → clients → orgs",
+            "",
+        ),
+    ] {
+        let map = survey_links(schema, "orgs=7", &[&parents, rows].concat()).expect("a map");
+        let doubts = list_doubts(&map);
+        assert_eq!(describe(&map, table), path, "{rows:?}");
+        assert!(
+            doubts.contains(doubt) && doubts.is_empty() == doubt.is_empty(),
+            "{rows:?}: {doubts}"
+        );
+    }
+}
+
+#[test]
+fn a_type_is_resolved_by_its_values() {
+    let schema = "orgs: name; items: org_id>orgs; billing_plans: org_id>orgs; shop_order: org_id>orgs; \
+        django_content_type: app_label model; versions: item_kind item_id; \
+        tags: content_type_id object_id; fees: item_id org_type org_id";
+    let rows = [
+        "orgs 7",
+        "items 1 7",
+        "billing_plans 1 9",
+        "shop_order 1 7",
+        "django_content_type 5 shop order",
+        "versions 1 Item 1",
+        "versions 2 Plan 1",
+        "tags 1 5 1",
+        "fees 1 - paid 7",
+    ];
+    let (owners, problems) = judge(
+        &survey_links(schema, "orgs=7", &rows).expect("a map"),
+        &rows,
+    );
+    assert_eq!(
+        owners[5..],
+        [
+            Owner::Customer,
+            Owner::Another,
+            Owner::Customer,
+            Owner::Customer
+        ]
+    );
+    assert_eq!(problems, "");
+}
+
+/// Returns the fate of each row, with `*` for a null and `+` for its secrets.
+fn copy(schema: &str, options: &str, rows: &[&str]) -> String {
+    let map = survey_links(schema, options, rows).expect("a map");
+    let mut graph = OwnerGraph::new(&map);
+    graph.has_all_links = true;
+    let mut all = Vec::new();
+    for text in rows {
+        let (mut binding, row) = read_row(&map, text);
+        all.push(
+            graph
+                .read_facts(&mut binding, &RowValues::of(row.bytes()), None)
+                .expect("room"),
+        );
+        graph
+            .add_facts(all[all.len() - 1].clone(), 1)
+            .expect("room");
+    }
+    graph.solve();
+    let fates = Fates::decide(&graph);
+    let show = |facts| match fates.rows.get(facts) {
+        None => "-".to_owned(),
+        Some(fate) => format!(
+            "{:?}{}{}",
+            fate.reason,
+            "*".repeat(fate.cuts.len()),
+            "+".repeat(fate.has_own_secrets.into())
+        ),
+    };
+    all.iter().map(show).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn a_copy_has_members_and_shared_rows_and_no_stranger() {
+    let schema = "orgs: name; users: email; memberships: org_id>orgs user_id>users; settings: user_id>users; \
+        tasks: org_id>orgs author_id>users assignee_id?>users; templates: org_id?>orgs created_by?>users; \
+        parts: template_id>templates; audit_logs: org_id?>orgs";
+    let people = [
+        "orgs 7", "orgs 9", "users 1", "users 2", "users 3", "users 4",
+    ];
+    let memberships = [
+        "memberships 1 7 1",
+        "memberships 2 7 2",
+        "memberships 3 9 2",
+        "memberships 4 9 3",
+    ];
+    for (rows, expected) in [
+        (
+            &["settings 1 1", "settings 2 2", "settings 3 3"][..],
+            "Personal+ Personal - - Personal+ - -",
+        ),
+        (&["tasks 1 7 3 4"], "Personal+ Personal Placeholder - Own*+"),
+        (
+            &[
+                "templates 1 - 4",
+                "parts 1 1",
+                "templates 2 - 3",
+                "parts 2 2",
+            ],
+            "Personal+ Personal - - Shared* Shared - -",
+        ),
+        (&["audit_logs 1 -"], "Personal+ Personal - - -"),
+    ] {
+        let fates = copy(
+            schema,
+            "orgs=7",
+            &[&people[..2], &memberships, &people[2..], rows].concat(),
+        );
+        assert_eq!(fates, format!("Own+ - Own+ Own - - {expected}"), "{rows:?}");
+    }
+}
+
+#[test]
+fn the_copy_of_a_project_has_no_other_organisation() {
+    let schema = "orgs: email; projects: org_id>orgs owner_id>users; users: email; seats: org_id>orgs user_id>users; \
+        labels: org_id>orgs project_id?>projects";
+    let rows = [
+        "projects 1 7 1",
+        "orgs 7",
+        "orgs 9",
+        "users 1",
+        "seats 1 7 1",
+        "seats 2 9 1",
+        "labels 1 7 -",
+        "labels 2 9 -",
+    ];
+    assert_eq!(
+        copy(schema, "projects=1", &rows),
+        "Own+ Needed - Personal+ Personal+ - Shared -"
+    );
+}
+
+#[test]
+fn a_click_is_one_deletion_and_a_logout_is_none() {
+    let schema = "orgs: name; projects: org_id>orgs name deleted_at?; tasks: project_id>projects; \
+        api_tokens: org_id>orgs; payments: org_id>orgs";
+    let map = map_links(schema, "orgs=7").expect("a map");
+    // Each change has its second, and its old and its new row.
+    let changes = [
+        (1, "tasks 1 1", ""),
+        (2, "tasks 2 1", ""),
+        (3, "projects 1 7 Website -", ""),
+        (20, "api_tokens 1 7", ""),
+        (40, "tasks 3 2", ""),
+        (40, "", "payments 1 7"),
+        (60, "projects 2 7 Blog -", "projects 2 7 Blog today"),
+        (80, "projects 3 9 Theirs -", ""),
+    ];
+    let read = |text: &str| (!text.is_empty()).then(|| read_row(&map, text));
+    let mut graph = OwnerGraph::new(&map);
+    for (mut binding, row) in changes.iter().filter_map(|(_, old, _)| read(old)) {
+        graph
+            .add_row(&mut binding, &RowValues::of(row.bytes()))
+            .expect("room");
+    }
+    graph.solve();
+    let mut search = LossSearch::new(&map);
+    for (commit, old, new) in changes {
+        let rows = [old, new].map(read);
+        let mut binding = rows.iter().flatten().next().expect("a row").0.clone();
+        let rows = rows
+            .each_ref()
+            .map(|own| Some(RowValues::of(own.as_ref()?.1.bytes())));
+        search.add_change(
+            &graph,
+            &mut binding,
+            commit,
+            rows.each_ref().map(Option::as_ref),
+        );
+    }
+    let times = changes.map(|(second, ..)| (second, Timestamp::from_millis(second * 1000)));
+    let losses = search.finish(&times.into());
+    let lines = losses
+        .deletions
+        .iter()
+        .map(|own| (own.name.as_str(), own.dependents, own.transactions));
+    assert_eq!(
+        lines.collect::<Vec<_>>(),
+        [("Website", 2, 3), ("Blog", 0, 1)]
+    );
+    assert_eq!(
+        (losses.commits, losses.edits),
+        ([1, 2, 3, 60].into(), [20, 40].into())
+    );
 }
 
 #[test]
@@ -274,28 +526,22 @@ fn the_children_of_a_named_row_belong_to_it_only_on_request() {
 
 #[test]
 fn names_that_mislead_are_not_taken_for_links() {
-    let schema = "orgs: name; devices: org_id>orgs device_id; news: org_id; issues: org_id; flows: new_status_id; \
-        sessions: login_key; clients: org_id? client_id client_type; ties: issue_from_id issue_to_id; \
-        tags: org_id? content_type_id object_id";
-    let map = map_links(schema, "orgs=7 ties.issue_from_id=issues").expect("a map");
-    let find = |name| {
-        map.find_named(&QualifiedName::new("public", name))
-            .expect(name)
-    };
-    assert!(map.list_guesses(find("devices")).is_empty());
-    assert_eq!(map.list_guesses(find("clients")), ["clients.org_id → orgs"]);
-    assert_eq!(map.find_forgotten_link(find("sessions")), None);
-    for (table, offer) in [
-        ("flows", "flows.new_status_id=PARENT"),
-        ("ties", "ties.issue_to_id=issues"),
-        (
-            "tags",
-            "tags(content_type_id,object_id):CONTENT_TYPE_ID=PARENT",
-        ),
-    ] {
-        let problem = map.find_forgotten_link(find(table)).expect(table);
-        assert!(problem.remedy.contains(offer), "{problem}");
-    }
+    let schema = "orgs: name; devices: org_id>orgs device_id; news: org_id; sessions: login_key; \
+        clients: org_id? client_id client_type; hooks: stripe_org_id";
+    let rows = [
+        "orgs 7",
+        "news 1 7",
+        "sessions 1 7",
+        "clients 1 7 abc public",
+        "hooks 1 cus_1",
+    ];
+    let map = survey_links(schema, "orgs=7", &rows).expect("a map");
+    assert_eq!(describe(&map, "devices"), "org_id → orgs");
+    assert_eq!(
+        judge(&map, &rows).0[2..],
+        [Owner::Nobody, Owner::Customer, Owner::Nobody]
+    );
+    assert_eq!(list_doubts(&map), "");
 }
 
 #[test]

@@ -132,6 +132,9 @@ impl Contents {
             .filter(|entry| !is_kept(entry, &PlanOptions::default()));
         archive.remove(&own.map(|entry| entry.id).collect());
         let slots = remove_slots(&mut archive);
+        if database.customer.is_some() && !restore.options.keep_logins {
+            remove_roles(&mut archive);
+        }
         let findings = database
             .findings
             .iter()
@@ -201,6 +204,16 @@ impl Contents {
             },
             archive,
         })
+    }
+}
+
+/// Takes the owners and privileges out of a customer's file, because they would list the roles of production.
+fn remove_roles(archive: &mut Archive) {
+    archive
+        .entries
+        .retain(|entry| !entry.label.ends_with("ACL"));
+    for entry in &mut archive.entries {
+        entry.owner = None;
     }
 }
 

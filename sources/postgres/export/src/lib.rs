@@ -127,7 +127,7 @@ impl PostgresExporter {
 
     async fn select(&self) -> Result<(SelectedDatabase, Contents), Fault> {
         let layer_reader = self.layer_reader.as_ref();
-        let selection = Box::pin(Selection::read(
+        let selection = Box::pin(Selection::read_for_export(
             &self.restore,
             layer_reader,
             &self.scratch_dirs,

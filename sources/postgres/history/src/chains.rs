@@ -96,6 +96,13 @@ impl<'a> JoinedHistory<'a> {
         found.copied().unwrap_or_else(|| self.last())
     }
 
+    /// Returns the time from which on changes were kept.
+    pub fn kept_since(&self) -> Timestamp {
+        let mut windows = self.histories.iter().flat_map(|history| &history.windows);
+        let first = windows.find(|window| window.since < window.until);
+        first.map_or(self.first().catalog(0).ended_at, |window| window.since)
+    }
+
     /// Lists the chains, each with the position at which the commits of the older chains end.
     fn list_starts(&self) -> impl Iterator<Item = (&'a DatabaseHistory<'a>, WalPosition)> {
         self.histories

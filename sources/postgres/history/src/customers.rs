@@ -1,7 +1,8 @@
 //! Finds a customer's links and parents at a moment of the history, and the transactions that changed its rows.
 
 use holdfast_postgres_customer::{
-    LinkMap, Owner, OwnerGraph, RowValues, StoredState, TableBinding, TableId,
+    LinkMap, LinkSurvey, LossSearch, Losses, Owner, OwnerGraph, RowValues, StoredState,
+    TableBinding, TableId,
 };
 use holdfast_postgres_schema::Archive;
 use holdfast_postgres_server::layout::{Layout, Oid};
@@ -9,7 +10,7 @@ use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_state::DatabaseState;
 use holdfast_types::changes::TransactionSummary;
 use holdfast_types::customer::CustomerChoice;
-use holdfast_types::{Fault, Timestamp};
+use holdfast_types::{Fault, Millis, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use crate::chains::JoinedHistory;
 use crate::states::Cut;
 use crate::stretches::TableStretches;
 use crate::trails::RowTrails;
-use crate::transaction_test::{ChangedRanges, TransactionTally, TransactionTest};
+use crate::transaction_test::{ChangedRanges, TransactionTest};
 use crate::windows::DatabaseHistory;
 
 /// The tables that decide whose rows are, at one moment.
@@ -33,6 +34,11 @@ pub struct CommitOwners {
     pub unread: Vec<String>,
     /// The named keys that no row had in that time.
     pub missing_keys: Vec<String>,
+    pub losses: Losses,
+    /// The commits that changed a row whose type column names no known table.
+    pub untyped: BTreeSet<u64>,
+    /// The printed names of the tables in `unread`.
+    pub unread_tables: BTreeSet<String>,
 }
 
 impl<'a> DatabaseHistory<'a> {
@@ -44,10 +50,11 @@ impl<'a> DatabaseHistory<'a> {
 }
 
 impl<'a> JoinedHistory<'a> {
-    /// Finds the links that the database had at the first whole state from a time on, or else at the last.
+    /// Finds the links that the database had at the first whole state from the end of a period on, or else at the
+    /// last. It checks them against the rows at both ends.
     pub async fn read_links(
         &self,
-        time: Timestamp,
+        [since, time]: [Timestamp; 2],
         choice: &CustomerChoice,
     ) -> Result<Arc<LinkMap>, Fault> {
         let history = self.reaching(time);
@@ -65,7 +72,18 @@ impl<'a> JoinedHistory<'a> {
         let archive = Archive::parse(&reading.await?)?;
         let layouts = layer.catalog.relations.iter().map(|entry| &entry.layout);
         let layouts = layouts.filter(|layout| layout.handling.has_rows());
-        LinkMap::new(layouts, &archive, choice).map(Arc::new)
+        let survey = LinkSurvey::new(layouts, &archive, choice)?;
+        let mut states = ParentStates::default();
+        if !survey.is_empty() {
+            let map = survey.map();
+            let tables = map.list_tables().into_iter().collect();
+            for end in [since, time] {
+                states
+                    .0
+                    .extend(self.select_tables(map, &tables, end).await?.0);
+            }
+        }
+        Box::pin(survey.run(&states.list())).await
     }
 
     /// Selects the tables that decide whose rows are.
@@ -133,18 +151,35 @@ impl<'a> JoinedHistory<'a> {
         test: &TransactionTest<'_>,
     ) -> Result<CommitOwners, Fault> {
         let mut judged = CommitOwners::default();
-        let (mut tables, period) = Box::pin(self.read_steps(map, test, &mut judged.unread)).await?;
+        let reading = self.read_steps(map, test, &mut judged.unread_tables);
+        let (mut tables, times) = Box::pin(reading).await?;
+        judged
+            .unread
+            .extend(judged.unread_tables.iter().map(|name| {
+                format!(
+                    "the log lacks some changed rows of {name}, so it is unknown whose they were"
+                )
+            }));
         let env = self.last().chain.scratch_dirs.env();
         let mut graph = OwnerGraph::new(map);
         let collecting = move || {
             graph.want_named_rows()?;
             for (binding, trails) in &mut tables {
-                pass_versions(trails, &mut |_, row| graph.add_row(binding, row))?;
+                pass_changes(trails, &mut |_, rows| {
+                    rows.into_iter()
+                        .flatten()
+                        .try_for_each(|row| graph.add_row(binding, row))
+                })?;
             }
             Ok::<_, Fault>((graph, tables))
         };
         (graph, tables) = env.blocking(collecting).await?;
-        let [since, until] = period.unwrap_or([test.filter.scope.since, test.filter.scope.until]);
+        let scope = &test.filter.scope;
+        let since = times
+            .values()
+            .min()
+            .map_or(scope.since, |first| first.minus(Millis(1)));
+        let until = times.values().max().copied().unwrap_or(scope.until);
         let later = self.select_parents(map, until).await?;
         let earlier = self.select_parents(map, since).await?;
         let mut graph = graph
@@ -158,41 +193,54 @@ impl<'a> JoinedHistory<'a> {
             .into_iter()
             .map(str::to_owned)
             .collect();
+        let mut search = LossSearch::new(map);
         let judging = move || {
             graph.solve();
             for (binding, trails) in &mut tables {
-                pass_versions(trails, &mut |commit, row| {
+                pass_changes(trails, &mut |commit, rows| {
                     let owner = judged.owners.entry(commit).or_default();
-                    *owner = owner.join(graph.judge(binding, row));
+                    for row in rows.into_iter().flatten() {
+                        *owner = owner.join(graph.judge(binding, row));
+                        judged
+                            .untyped
+                            .extend(binding.find_unknown_type(row).map(|_| commit));
+                    }
+                    if owner.has_customer() {
+                        search.add_change(&graph, binding, commit, rows);
+                    }
                     Ok(())
                 })?;
             }
+            judged.losses = search.finish(&times);
             Ok(judged)
         };
         env.blocking(judging).await
     }
 
-    /// Reads the changes of the tables with a path. Also returns the period of their transactions.
+    /// Reads the changes of the tables with a path. Also returns the time of each commit.
     async fn read_steps(
         &self,
         map: &Arc<LinkMap>,
         test: &TransactionTest<'_>,
-        unread: &mut Vec<String>,
-    ) -> Result<(Vec<(TableBinding, RowTrails)>, Option<[Timestamp; 2]>), Fault> {
+        lacking: &mut BTreeSet<String>,
+    ) -> Result<
+        (
+            Vec<(TableBinding, RowTrails)>,
+            Arc<BTreeMap<u64, Timestamp>>,
+        ),
+        Fault,
+    > {
         let has_path = |printed: &str| {
             let mut tables =
                 QualifiedName::list_readings(printed).filter_map(|name| map.find_named(&name));
             tables.any(|table| map.has_path(table))
         };
         let mut ranges = ChangedRanges::default();
-        let mut commits = BTreeSet::new();
-        let mut lacking = BTreeSet::new();
-        let mut tally = TransactionTally::default();
+        let mut commits = BTreeMap::new();
         let mut note = |transaction: TransactionSummary| {
             ranges.add(&transaction);
-            tally.add(&transaction);
             match transaction.commit {
-                Some(commit) => commits.extend([commit]),
+                Some(commit) => commits.extend([(commit, transaction.time)]),
                 None => {
                     lacking.extend(transaction.tables.into_keys().filter(|name| has_path(name)))
                 }
@@ -222,7 +270,7 @@ impl<'a> JoinedHistory<'a> {
                 for stretch in &stretches.0 {
                     let commits = Arc::clone(&commits);
                     match stretch
-                        .read(Arc::new(move |commit| commits.contains(&commit.0)))
+                        .read(Arc::new(move |commit| commits.contains_key(&commit.0)))
                         .await?
                     {
                         Available(trails) => {
@@ -236,22 +284,18 @@ impl<'a> JoinedHistory<'a> {
                 }
             }
         }
-        unread.extend(lacking.into_iter().map(|name| {
-            format!("the log lacks some changed rows of {name}, so it is unknown whose they were")
-        }));
-        Ok((tables, tally.period()))
+        Ok((tables, commits))
     }
 }
 
-type VersionSink<'a> = &'a mut dyn FnMut(u64, &RowValues<'_>) -> Result<(), Fault>;
+type ChangeSink<'a> = &'a mut dyn FnMut(u64, [Option<&RowValues<'_>>; 2]) -> Result<(), Fault>;
 
-/// Passes on the old and the new row of each change, with its commit. Blocking.
-fn pass_versions(trails: &RowTrails, take: VersionSink<'_>) -> Result<(), Fault> {
+/// Passes on the commit of each change, with its old and its new row. Blocking.
+fn pass_changes(trails: &RowTrails, take: ChangeSink<'_>) -> Result<(), Fault> {
     trails.pass_steps(&mut |step| {
-        for version in [step.old, step.new].iter().flatten() {
-            take(step.position.commit.0, &RowValues::of(version.row.bytes()))?;
-        }
-        Ok(())
+        let rows = [&step.old, &step.new]
+            .map(|version| Some(RowValues::of(version.as_ref()?.row.bytes())));
+        take(step.position.commit.0, rows.each_ref().map(Option::as_ref))
     })
 }
 

@@ -7,6 +7,7 @@ use holdfast_types::changes::{
 };
 use holdfast_types::customer::CustomerChoice;
 use holdfast_types::{Fault, Timestamp};
+use std::cmp::Reverse;
 
 use crate::chains::JoinedHistory;
 use crate::live_database::LiveDatabase;
@@ -39,8 +40,7 @@ pub async fn list(
         let joined = JoinedHistory::of(history);
         let mut test = TransactionTest::new(&joined, filter)?;
         if !filter.customer.is_empty() {
-            list.notes
-                .extend(Box::pin(narrow_to_customer(&joined, &mut test, &choice)).await?);
+            Box::pin(narrow_to_customer(&joined, &mut test, &choice, &mut list)).await?;
         }
         if !filter.rows.is_empty() {
             let name = &history.name;
@@ -82,14 +82,17 @@ pub async fn list(
     Ok(list)
 }
 
-/// Lets only the transactions pass that have changed a row of a customer. Returns notes.
+/// Lets only the transactions pass that have changed a row of a customer, and lists what it has deleted.
 async fn narrow_to_customer(
     history: &JoinedHistory<'_>,
     test: &mut TransactionTest<'_>,
     choice: &CustomerChoice,
-) -> Result<Vec<String>, Fault> {
+    list: &mut ChangeList,
+) -> Result<(), Fault> {
     let filter = test.filter;
-    let map = history.read_links(filter.scope.until, choice).await?;
+    let map = history
+        .read_links([filter.scope.since, filter.scope.until], choice)
+        .await?;
     // The transactions that other filters leave out may have made the parents.
     let mut wider = ChangeFilter {
         kinds: Vec::new(),
@@ -107,11 +110,19 @@ async fn narrow_to_customer(
     test.narrow_to(&own.map(|(commit, _)| *commit).collect());
     let missing = judged.missing_keys.iter().map(String::as_str).collect();
     let missing = map.refuse_missing(&missing, "in that time").err();
-    Ok(judged
-        .unread
-        .into_iter()
-        .chain(missing.map(|fault| fault.message))
-        .collect())
+    list.notes.extend(missing.map(|fault| fault.message));
+    list.notes.extend(judged.unread);
+    let mut deletions = judged.losses.deletions;
+    deletions.retain(|deletion| test.tables.may_select(&deletion.table));
+    deletions.sort_by_key(|deletion| Reverse(deletion.times));
+    deletions.truncate(filter.limit as usize);
+    let database = &history.last().name;
+    list.deletions.extend(
+        deletions
+            .into_iter()
+            .map(|deletion| (database.clone(), deletion)),
+    );
+    Ok(())
 }
 
 /// Keeps the transactions with the highest ranks, up to the filter's limit.

@@ -49,8 +49,19 @@ impl<'a> TableStretches<'a> {
         table: Oid,
         commits: &Range<WalPosition>,
     ) -> Result<Self, Fault> {
-        let mut all: Vec<TableStretch<'a>> = Vec::new();
-        for own in joined.list_windows(commits) {
+        let mut all = Self(Vec::new());
+        for history in joined.histories() {
+            // A chain cannot show that no DDL preceded its last commits, but the next chain may have them too.
+            let reached = all.0.last().map_or(commits.start, |last| last.commits.end);
+            let windows = JoinedHistory::of(history).list_windows(&(reached..commits.end));
+            all.add_windows(windows, table).await?;
+        }
+        Ok(all)
+    }
+
+    async fn add_windows(&mut self, windows: Vec<OwnWindow<'a>>, table: Oid) -> Result<(), Fault> {
+        let all = &mut self.0;
+        for own in windows {
             let found = match &own.window.segments {
                 Some(segments) => Box::pin(own.find_in_log(segments, table)).await?,
                 None => own.find_layered(table).into_iter().collect(),
@@ -75,7 +86,7 @@ impl<'a> TableStretches<'a> {
                 }
             }
         }
-        Ok(Self(all))
+        Ok(())
     }
 
     /// Whether the stretches cover a range of commits without a gap.

@@ -67,6 +67,14 @@ impl<'a> DefinedTypes<'a> {
         self.read_type(&column.type_name)
     }
 
+    pub(crate) fn is_domain(&self, column: &Column) -> bool {
+        let entry = self.0.get(&take_type_name(&column.type_name));
+        matches!(
+            entry.and_then(|entry| entry.read_type()),
+            Some(TypeDefinition::Domain(_))
+        )
+    }
+
     /// Reads the type whose name begins some SQL.
     fn read_type(&self, sql: &str) -> ColumnType {
         let ends = ["\n", ";", "COLLATE", "CONSTRAINT", "DEFAULT", "NOT"];

@@ -6,8 +6,9 @@
 //! 4. `rows` applies the masks. `values` has the scramble of each type, which all use `permutation`, and `constants` has
 //!    the values of `set`.
 //!
-//! All of it is pure, and no message has a value of a row.
+//! `blanks` serves the copy of one customer, which has no rules. All of it is pure, and no message has a value of a row.
 
+mod blanks;
 mod column_type;
 mod constants;
 mod draft;
@@ -18,6 +19,7 @@ mod rules;
 mod tables;
 mod values;
 
+pub use blanks::{Blank, Blanks};
 pub use draft::MissingRules;
 pub use plan::MaskPlan;
 pub use rows::TableMask;

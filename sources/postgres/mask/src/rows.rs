@@ -39,32 +39,46 @@ impl TableMask {
     /// # Errors
     /// `Corrupted` if a value does not have its type's format.
     pub fn apply(&self, block: &RowBlock) -> Result<RowBlock, Fault> {
+        let mut out = Vec::with_capacity(block.bytes.len());
+        self.append(rows_of(&block.bytes, self.columns.len()), &mut out)?;
+        Ok(RowBlock {
+            bytes: out.into(),
+            rows: block.rows,
+        })
+    }
+
+    /// Appends the masks of some rows. Blocking.
+    ///
+    /// # Errors
+    /// As [`Self::apply`].
+    pub fn append<'a>(
+        &self,
+        rows: impl IntoIterator<Item = Result<&'a [u8], Fault>>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Fault> {
         let mut writer = RowWriter {
             scrambler: Scrambler::new(self.secret),
             is_utf8: self.is_utf8,
-            out: Vec::with_capacity(block.bytes.len()),
+            out,
         };
-        for row in rows_of(&block.bytes, self.columns.len()) {
+        for row in rows {
             let written = writer.write_row(&self.columns, row?);
             written.ok_or_else(|| {
                 Fault::corrupted("cannot mask a value, because it lacks the format of its type")
             })?;
         }
-        Ok(RowBlock {
-            bytes: writer.out.into(),
-            rows: block.rows,
-        })
+        Ok(())
     }
 }
 
 /// Each method returns `None` if its input is malformed.
-struct RowWriter {
+struct RowWriter<'a> {
     scrambler: Scrambler,
     is_utf8: bool,
-    out: Vec<u8>,
+    out: &'a mut Vec<u8>,
 }
 
-impl RowWriter {
+impl RowWriter<'_> {
     fn write_row(&mut self, masks: &[ColumnMask], row: &[u8]) -> Option<()> {
         self.out.put_i16(masks.len().try_into().ok()?);
         for (field, mask) in fields_of(row).zip(masks) {
@@ -114,7 +128,7 @@ impl RowWriter {
     }
 
     fn write_element(&mut self, mask: &ColumnMask, value: &[u8]) -> Option<()> {
-        let out = &mut self.out;
+        let out = &mut *self.out;
         match mask {
             ColumnMask::Keep => out.extend(value),
             ColumnMask::Null => return None,

@@ -2,7 +2,7 @@
 
 use holdfast_postgres_log::summary::is_orm_table;
 use holdfast_postgres_schema::definition::table_items::{TableItems, has_name};
-use holdfast_postgres_schema::{Archive, Entry, Kind};
+use holdfast_postgres_schema::{Archive, Clause, Entry, Kind};
 use holdfast_postgres_server::identifier::{qualified, quote};
 use holdfast_postgres_server::layout::{Column, Handling, Layout, WholeReason};
 use holdfast_postgres_server::qualified_name::QualifiedName;
@@ -17,6 +17,10 @@ pub(crate) struct MaskedColumn {
     pub(crate) column_type: ColumnType,
     pub(crate) not_null: bool,
     pub(crate) purpose: ColumnPurpose,
+    /// Whether a check or a domain limits its values, and so may also forbid a null.
+    pub(crate) is_checked: bool,
+    /// Whether it is a part of any unique index or exclusion constraint.
+    pub(crate) is_distinct: bool,
     /// The columns to which its foreign keys refer.
     pub(crate) parents: Vec<(QualifiedName, String)>,
 }
@@ -84,7 +88,8 @@ impl MaskedTables {
     }
 
     /// Returns the table whose rules a partition takes. Any other table is its own.
-    pub(crate) fn find_top(&self, name: QualifiedName) -> QualifiedName {
+    #[must_use]
+    pub fn find_top(&self, name: QualifiedName) -> QualifiedName {
         let ancestors =
             std::iter::successors(self.parents.get(&name), |name| self.parents.get(name));
         ancestors.last().cloned().unwrap_or(name)
@@ -111,6 +116,8 @@ struct Definitions<'a> {
     counters: BTreeSet<(&'a str, &'a str)>,
     keys: BTreeMap<QualifiedName, Vec<String>>,
     unique_keys: BTreeSet<(QualifiedName, Vec<String>)>,
+    /// The unique indexes and constraints that follow each table's definition.
+    constraints: BTreeMap<QualifiedName, Vec<&'a Entry>>,
 }
 
 impl<'a> Definitions<'a> {
@@ -129,7 +136,17 @@ impl<'a> Definitions<'a> {
                     .or_default() += key;
             }
         }
+        let mut constraints: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for entry in entries() {
+            if let Some(table) = entry.read_constrained_table() {
+                constraints
+                    .entry(masked.find_top(table))
+                    .or_default()
+                    .push(entry);
+            }
+        }
         Self {
+            constraints,
             types: DefinedTypes::new(archive),
             tables,
             partition_keys,
@@ -145,7 +162,24 @@ impl<'a> Definitions<'a> {
             .get(name)
             .map(|entry| TableItems::parse(&entry.definition));
         let items = items.unwrap_or_default();
+        let is_check = |entry: &&Entry| {
+            entry.has_clause(Clause::Check) || entry.has_clause(Clause::NullsNotDistinct)
+        };
+        let constraints = self.constraints.get(name).into_iter().flatten().copied();
+        let (checks, indexes): (Vec<&Entry>, Vec<&Entry>) = constraints.partition(is_check);
+        let has_column = |entries: &[&Entry], column: &Column| {
+            entries
+                .iter()
+                .any(|entry| has_name(&entry.definition, &column.name))
+        };
         let describe = |column: &Column| MaskedColumn {
+            is_checked: has_column(&checks, column)
+                || items
+                    .constraints
+                    .iter()
+                    .any(|check| has_name(&check.definition, &column.name))
+                || self.types.is_domain(column),
+            is_distinct: has_column(&indexes, column),
             name: column.name.clone(),
             type_name: column.type_name.clone(),
             column_type: self.types.find_type(column),

@@ -223,10 +223,33 @@ impl Selection {
         Self::read_since(restore, None, layer_reader, scratch_dirs).await
     }
 
+    /// Like [`Self::read`], for a file that may be given away.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn read_for_export(
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+        scratch_dirs: &Arc<ScratchDirs>,
+    ) -> Result<Self, Fault> {
+        let keeps_logins = restore.options.keep_logins;
+        Self::select(restore, None, keeps_logins, layer_reader, scratch_dirs).await
+    }
+
     /// Like [`Self::read`], but skips the part of the log that a state of the only database has.
     pub(crate) async fn read_since(
         restore: &LoggedRestore,
         known: Option<KnownState>,
+        layer_reader: &dyn LayerReader,
+        scratch_dirs: &Arc<ScratchDirs>,
+    ) -> Result<Self, Fault> {
+        Self::select(restore, known, true, layer_reader, scratch_dirs).await
+    }
+
+    async fn select(
+        restore: &LoggedRestore,
+        known: Option<KnownState>,
+        keeps_logins: bool,
         layer_reader: &dyn LayerReader,
         scratch_dirs: &Arc<ScratchDirs>,
     ) -> Result<Self, Fault> {
@@ -267,6 +290,7 @@ impl Selection {
         Box::pin(plan_masks(restore, &mut databases, layer_reader)).await?;
         Box::pin(narrow_to_customer(
             restore,
+            keeps_logins,
             &mut databases,
             layer_reader,
             scratch_dirs,

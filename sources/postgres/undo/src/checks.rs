@@ -10,6 +10,7 @@
 //! | `holdfast_applies` | whether the action is taken |
 //! | `holdfast_group` | see [`super::groups`] |
 //! | `holdfast_wave` | the order of the updates |
+//! | `holdfast_cause` | if a parent cannot come back, the [id](UndoTable::identify_row) of the topmost such row |
 //!
 //! The aliases are `b` and `a` for the rows before and after the changes, `l` for the live row, and
 //! `t` for the target.
@@ -94,7 +95,7 @@ pub(crate) fn compare_rows(work: &UndoWork, locks: bool) -> String {
             OnConflict::Stop | OnConflict::Skip => "holdfast_conflict IS NULL".to_owned(),
         };
         body.push(format!(
-            "CREATE TEMPORARY TABLE {0} ON COMMIT DROP AS SELECT *, {applies} AS holdfast_applies, 0 AS holdfast_wave FROM (\n{rows}) AS compared;\nANALYZE {0};\n",
+            "CREATE TEMPORARY TABLE {0} ON COMMIT DROP AS SELECT *, {applies} AS holdfast_applies, 0 AS holdfast_wave, NULL::int8 AS holdfast_cause FROM (\n{rows}) AS compared;\nANALYZE {0};\n",
             table.target()
         ));
         body.extend(table.check_missing_rows(locks));

@@ -20,6 +20,8 @@ use super::{UndoTable, UndoWork, groups};
 /// Selects the target rows whose values are written.
 pub(crate) const WRITTEN: &str = "holdfast_applies AND holdfast_action <> 'delete'";
 
+pub(crate) const VALUE_TAKEN: &str = "another row has its value in index";
+
 /// Pairs of updated rows: the waiter needs a value of an index that the holder gives up.
 const WAITS: &str = "pg_temp.holdfast_waits";
 
@@ -59,6 +61,10 @@ pub(crate) fn check_constraints(work: &UndoWork, locks: bool) -> String {
             }
             once.extend(table.check_full_match(key));
             repeated.push(table.check_parents(key, work));
+            repeated.extend(
+                work.tables_at(&key.parent)
+                    .map(|parent| table.find_causes(key, parent)),
+            );
         }
     }
     repeated.extend(groups::spread_conflicts(work));
@@ -98,6 +104,10 @@ impl RuleIndex {
 }
 
 impl ForeignKey {
+    fn describe_lost_parent(&self) -> String {
+        format!("its parent in {} is gone", self.parent.name)
+    }
+
     pub(crate) fn connect(&self, parent: &str, child: &str) -> String {
         let columns = self
             .parent
@@ -292,10 +302,7 @@ impl UndoTable {
   UNION ALL SELECT own.holdfast_row FROM {own} own JOIN {own} other ON {collide}
   WHERE (other.is_new, other.holdfast_row, other.place) < (own.is_new, own.holdfast_row, own.place))"
         );
-        self.block(
-            &format!("another row has its value in index {}", index.name),
-            &condition,
-        )
+        self.block(&format!("{VALUE_TAKEN} {}", index.name), &condition)
     }
 
     /// Lists the indexes that judge each updated row at once, so that the order of the updates matters.
@@ -387,8 +394,22 @@ impl UndoTable {
             ),
         ];
         self.block(
-            &format!("its parent in {} is gone", key.parent.name),
+            &key.describe_lost_parent(),
             &join_all(conditions.into_iter().chain(lacks_new_parent)),
+        )
+    }
+
+    /// Traces the rows without a parent to the conflict that keeps their parent away.
+    fn find_causes(&self, key: &ForeignKey, parent: &Self) -> String {
+        format!(
+            "UPDATE {} t SET holdfast_cause = coalesce(p.holdfast_cause, {}) FROM {} p
+  WHERE t.holdfast_cause IS NULL AND t.holdfast_conflict = {} AND {}
+  AND NOT p.holdfast_applies AND p.holdfast_conflict IS NOT NULL AND p.holdfast_action = 'insert';\n",
+            self.target(),
+            parent.identify_row("p"),
+            parent.target(),
+            literal(&key.describe_lost_parent()),
+            key.connect("p", "t")
         )
     }
 

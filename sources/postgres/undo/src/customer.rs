@@ -4,6 +4,7 @@
 //! customer's pairs stay. A row that is also another customer's, in either state or since, is left out as a conflict.
 //! A row of nobody only comes back, and only as a parent of the customer's rows, or as a child of such a parent.
 
+mod deletions;
 mod unlinked_tables;
 
 use holdfast_postgres_customer::{
@@ -14,7 +15,7 @@ use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_history::transaction_test::TransactionTest;
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_types::changes::{ChangeFilter, ChangeScope, TransactionSummary};
-use holdfast_types::undo::{OnConflict, Undo, UndoPlan};
+use holdfast_types::undo::{OnConflict, Undo, UndoPart, UndoPlan};
 use holdfast_types::{Fault, Timestamp, count_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,10 +23,11 @@ use std::sync::Arc;
 use super::UndoTable;
 use super::shortfalls::ShortfallKind;
 use super::undone_changes::{TableChanges, UndoneChanges};
+use super::unnamed_deploys::names_transactions;
 use crate::difference::{NumberedPair, Side};
 
 const GOOD_WRITES: &str = "this also takes back the customer's good writes among these changes, such as payments, revoked \
-    tokens and erased people; --table, --exclude-table and the filters narrow it";
+    tokens and erased people; without --kind and other filters, only its deletions are undone";
 
 /// A compared table, and the pairs of it that are undone.
 struct CustomerTable {
@@ -59,7 +61,11 @@ impl UndoneChanges<'_> {
             return Err(Fault::invalid(message)
                 .hint("give a key with each --for, and undo that table by itself"));
         }
-        let map = self.history.read_links(undo.scope.until, &choice).await?;
+        let map = Box::pin(
+            self.history
+                .read_links([undo.scope.since, undo.scope.until], &choice),
+        )
+        .await?;
         let needed = map.list_needed();
         for (name, _) in map
             .list_names()
@@ -87,6 +93,23 @@ impl UndoneChanges<'_> {
             _ => Ok(()),
         }
     }
+}
+
+/// Lets a customer's period begin no earlier than the changes that were kept. Returns a note if that moves its start.
+pub(crate) fn begin_with_log(history: &JoinedHistory<'_>, undo: &Undo) -> (Undo, Option<String>) {
+    let mut undo = undo.clone();
+    let first = history.kept_since();
+    let is_early = !undo.customer.is_empty()
+        && undo.scope.since < first
+        && first < undo.scope.until
+        && !names_transactions(&undo);
+    if !is_early {
+        return (undo, None);
+    }
+    undo.scope.since = first;
+    let note =
+        format!("the period begins at {first}, because the collection has no earlier changes");
+    (undo, Some(note))
 }
 
 /// Keeps the rows of the undo's customer, if it has one. `whole` has the later chains too.
@@ -144,7 +167,7 @@ pub(crate) async fn narrow_to_customer(
         work = env.blocking(move || work.drop_moved(present)).await?;
     }
     work = env.blocking(move || work.add_missing_parents()).await?;
-    work.describe(plan);
+    work.describe(undo, plan);
     Box::pin(unlinked_tables::describe(
         changes,
         undo,
@@ -299,7 +322,7 @@ impl Narrowing {
                     (Owner::Customer, _) => own.kept.extend([pair.number]),
                     (Owner::Another, _) => {
                         if let [Some(row), None] = Side::BOTH.map(|side| pair.row(side)) {
-                            self.doubts.note_deleted_child(
+                            self.doubts.note_deleted_neighbour(
                                 &graphs[0],
                                 &mut own.binding,
                                 &RowValues::of(row),
@@ -403,14 +426,17 @@ impl Narrowing {
         Ok(self)
     }
 
-    fn describe(&self, plan: &mut UndoPlan) {
+    fn describe(&self, undo: &Undo, plan: &mut UndoPlan) {
         let map = &self.map;
         plan.paths = map
             .list_tables()
             .into_iter()
             .map(|table| map.describe_path(table))
             .collect();
-        if self.tables.iter().any(|own| !own.kept.is_empty()) {
+        plan.notes.extend(self.doubts.describe_neighbours(map));
+        plan.notes.extend(map.list_skipped_links());
+        let is_of_all = undo.part != UndoPart::Deletions && !names_transactions(undo);
+        if is_of_all && self.tables.iter().any(|own| !own.kept.is_empty()) {
             plan.notes.push(GOOD_WRITES.to_owned());
         }
         for own in self
@@ -422,10 +448,7 @@ impl Narrowing {
             let counts = own.table.difference.counts;
             let has_reshaped = !own.kept.is_empty() && counts.deleted + counts.inserted > 0;
             let nested = map.find_nested_set(table).filter(|_| has_reshaped);
-            add_link_problems(
-                plan,
-                nested.into_iter().chain(map.find_forgotten_link(table)),
-            );
+            add_link_problems(plan, nested.into_iter().chain(map.list_doubts(table, true)));
         }
         plan.notes.extend(self.parents.iter().map(|(table, rows)| {
             let table = map.show_table(*table);

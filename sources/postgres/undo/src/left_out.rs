@@ -170,7 +170,7 @@ pub(crate) async fn describe_unread_heirs(
     plan: &mut UndoPlan,
 ) -> Result<(), Fault> {
     let is_unread = |name: &QualifiedName| match part {
-        UndoPart::Whole => false,
+        UndoPart::Whole | UndoPart::Deletions => false,
         UndoPart::Transactions(choice) => {
             choice.commits.is_empty()
                 && !changes.included.selects(name)

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use super::checks::INDEX_COSTS;
 use super::compared_tables::ComparedTables;
 use super::comparison::{UndoComparison, list_having, list_keyless, list_moving};
-use super::customer::narrow_to_customer;
+use super::customer::{begin_with_log, narrow_to_customer};
 use super::departures::{Departures, describe_unseen};
 use super::earlier_undos::EarlierUndos;
 use super::large_objects::NamedObjects;
@@ -71,6 +71,8 @@ impl PreparedUndo {
         } = request;
         steps.begin("reading the changes", 0, 0);
         let history = choose_database(chains, undo)?;
+        let (undo, late_start) = &begin_with_log(&history, undo);
+        let request = UndoRequest { undo, ..request };
         let newest = history.last();
         let name = &name_live_database(newest, undo)?;
         let session = RestoreServer::new(env.clone(), server.clone())
@@ -98,6 +100,7 @@ impl PreparedUndo {
         }
         let is_same = is_same_database(&session, newest.newest()).await?;
         let mut plan = begin_plan(name, &mut changes);
+        plan.notes.splice(..0, late_start.clone());
         if is_same == Some(false) {
             describe_other_database(newest, undo, &mut plan);
         }
@@ -238,7 +241,7 @@ async fn begin_comparison<'a>(
     })?;
     let undone = match undo.part {
         UndoPart::DroppedColumns(_) => &Commits::all_in(commits.range.start..commits.range.start),
-        UndoPart::Whole | UndoPart::Transactions(_) => commits,
+        UndoPart::Whole | UndoPart::Transactions(_) | UndoPart::Deletions => commits,
     };
     let departures = Box::pin(Departures::find(whole, &written, undone)).await?;
     let mut harmed = list_having(&changes.tables, |counts| counts.weight() > counts.inserted)?;

@@ -11,6 +11,7 @@ use holdfast_types::undo::{OnConflict, TableUndo, UndoPlan};
 use holdfast_types::{ErrorCode, Fault, RowCount, Shortfall, count_of};
 
 use super::conflict_list::add_conflicts;
+use super::constraint_checks::VALUE_TAKEN;
 use super::dropped_tables::ReturningTable;
 use super::live_constraints::RuleIndex;
 use super::shortfalls::{Remarks, ShortfallKind};
@@ -24,6 +25,10 @@ use crate::planner::thresholds::count_most;
 
 /// What the user can do about rows that were written again.
 const CONFLICT_REMEDY: &str = "the plan lists these rows; `--on-conflict overwrite` sets them back where the constraints allow it, and loses the later writes";
+
+/// What the user can do about rows whose unique value a newer row has.
+const TAKEN_REMEDY: &str =
+    "give the newer row another value, as by renaming it in the application, and undo again";
 
 /// The number of sample rows for each action on a table, and for a whole plan.
 const SAMPLES_PER_ACTION: usize = 3;
@@ -229,19 +234,37 @@ pub(crate) fn has_rows(table: &TableUndo) -> bool {
 struct ConflictCount {
     text: String,
     is_overwritten: bool,
+    remedy: &'static str,
 }
 
 impl UndoTable {
-    async fn count_conflicts(&self, session: &Session) -> Result<Vec<ConflictCount>, Fault> {
+    /// Counts the conflicts that no other has caused.
+    async fn count_conflicts(
+        &self,
+        session: &Session,
+        work: &UndoWork,
+    ) -> Result<Vec<ConflictCount>, Fault> {
         let sql = format!(
-            "SELECT holdfast_conflict, holdfast_applies, count(*) FROM {} WHERE holdfast_conflict IS NOT NULL GROUP BY 1, 2 ORDER BY 1",
-            self.target()
+            include_str!("report/conflicts.sql"),
+            target = self.target(),
+            dependents = work.count_dependents(),
+            row_id = self.identify_row("t")
         );
         let read = |row: TextRow| {
-            let rows = count_of(row.number::<u64>(2)?, "row");
+            let rows = count_of(row.number::<u64>("conflicts")?, "row");
+            let reason = row.text("reason");
+            let dependents = match row.number::<u64>("dependents")? {
+                0 => String::new(),
+                rows => format!(", and {}", count_of(rows, "dependent row")),
+            };
             Ok(ConflictCount {
-                text: format!("{rows} of {} ({})", self.live.name, row.text(0)),
-                is_overwritten: row.flag(1),
+                text: format!("{rows} of {} ({reason}){dependents}", self.live.name),
+                is_overwritten: row.flag("is_overwritten"),
+                remedy: if reason.starts_with(VALUE_TAKEN) {
+                    TAKEN_REMEDY
+                } else {
+                    CONFLICT_REMEDY
+                },
             })
         };
         ask(session, &sql).await?.into_iter().map(read).collect()
@@ -258,13 +281,13 @@ impl UndoTable {
             return Ok(());
         }
         let name = &self.live.name;
-        let mut add = |what: String| {
-            let shortfall = ShortfallKind::Conflicts.of(name, what, CONFLICT_REMEDY);
+        let mut add = |what: String, remedy: &str| {
+            let shortfall = ShortfallKind::Conflicts.of(name, what, remedy);
             remarks.shortfalls.push(shortfall);
         };
-        for conflicts in self.count_conflicts(session).await? {
+        for conflicts in self.count_conflicts(session, work).await? {
             if !conflicts.is_overwritten {
-                add(format!("not undone: {}", conflicts.text));
+                add(format!("not undone: {}", conflicts.text), conflicts.remedy);
             }
         }
         let Some(kept) = self.find_kept(work) else {
@@ -280,11 +303,14 @@ impl UndoTable {
         };
         for row in ask(session, &sql).await? {
             if let rows @ 1.. = row.number::<u64>(0)? {
-                add(format!(
-                    "{name}: later values of {} are kept in {}, {why}",
-                    row.text(1),
-                    count_of(rows, "row")
-                ));
+                add(
+                    format!(
+                        "{name}: later values of {} are kept in {}, {why}",
+                        row.text(1),
+                        count_of(rows, "row")
+                    ),
+                    CONFLICT_REMEDY,
+                );
             }
         }
         Ok(())
@@ -572,11 +598,16 @@ impl AttemptPlan {
     pub(crate) async fn read(session: &Session, work: &UndoWork) -> Result<Self, Fault> {
         let mut tables = count_rows(session, work).await?;
         let remarks = check_target_rows(session, work, &tables).await?;
-        tables.retain(has_rows);
         let mut conflicts = Vec::new();
-        for table in &work.tables {
-            conflicts.extend(table.count_conflicts(session).await?);
+        for (table, _) in work
+            .tables
+            .iter()
+            .zip(&tables)
+            .filter(|(_, own)| own.conflicts > 0)
+        {
+            conflicts.extend(table.count_conflicts(session, work).await?);
         }
+        tables.retain(has_rows);
         let changed: u64 = work
             .tables
             .iter()
@@ -645,6 +676,7 @@ impl AttemptPlan {
         for ConflictCount {
             text,
             is_overwritten,
+            ..
         } in self.conflicts
         {
             if is_overwritten {

@@ -157,7 +157,7 @@ pub(crate) struct ChosenTransactions {
 }
 
 impl ChosenTransactions {
-    fn add(&mut self, commit: u64, transaction: TransactionSummary) {
+    pub(crate) fn add(&mut self, commit: u64, transaction: TransactionSummary) {
         self.commits.insert(commit);
         self.numbers.extend(transaction.number);
         self.count += 1;
@@ -171,10 +171,12 @@ impl ChosenTransactions {
 }
 
 impl UndoneChanges<'_> {
+    /// `only` narrows the choice to some commits.
     pub(crate) async fn choose_set(
         &mut self,
         scope: &ChangeScope,
         choice: &TransactionChoice,
+        only: Option<&BTreeSet<u64>>,
         live: LiveDatabase<'_>,
     ) -> Result<(), Fault> {
         let history = self.history.clone();
@@ -191,6 +193,9 @@ impl UndoneChanges<'_> {
                     "the collection has no changes before {first}, where the period should begin"
                 ));
             }
+        }
+        if let Some(commits) = only {
+            test.narrow_to(commits);
         }
         let mut matching = None;
         if !choice.rows.is_empty() {

@@ -155,8 +155,9 @@ impl<'a> UndoneChanges<'a> {
             (Some(commit), _) => Box::pin(own.pair_transaction(undo, commit)).await?,
             (None, UndoPart::Whole) => Box::pin(own.pair_period(scope.since, scope.until)).await?,
             (None, UndoPart::Transactions(choice)) => {
-                Box::pin(own.choose_set(scope, choice, live)).await?
+                Box::pin(own.choose_set(scope, choice, None, live)).await?
             }
+            (None, UndoPart::Deletions) => Box::pin(own.choose_deletions(scope, live)).await?,
             (None, UndoPart::DroppedColumns(names)) => Box::pin(own.find_dropped(names)).await?,
         }
         Ok(own)

@@ -229,8 +229,14 @@ export async function oneCustomer({ page, checkLooks }, { time }) {
   await checkLooks();
   await page.getByRole("button", { name: "Plan its undo" }).click();
   await page.getByText("10 to put back").waitFor();
+  await page.getByText("How the tables belong to the customer").click();
   await page.getByText("organization_id (guessed) → organizations").waitFor();
   await checkLooks();
+
+  await page.goto("/sources/shop/changes?for=organizations%3D1");
+  await page.getByText("and 9 more").waitFor();
+  await checkLooks();
+  await page.getByRole("link", { name: "Bring back", exact: true }).click();
   await page.getByRole("button", { name: "Write 10 rows to the live database" }).click();
   await succeeds(page);
 

@@ -173,7 +173,7 @@ fn a_period_takes_no_deploy_back_and_has_no_work_tables(deploy: &Deploy) {
     let shop = &deploy.shop;
     let undo = |since: &str| {
         shop.types(&format!(
-            "holdfast undo ./c --to $SERVER/shop --for shops=1 --since {since} --yes"
+            "holdfast undo ./c --to $SERVER/shop --for shops=1 --kind all --since {since} --yes"
         ))
     };
     let wares = deploy.read_rows("wares");

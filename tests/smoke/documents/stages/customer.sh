@@ -14,8 +14,9 @@ holdfast protect postgres://admin@db1.example/shop INTO /backups/shop --prove ne
 delete_projects() {
   wait_until holdfast point add whole
   remember_time
-  commit "DELETE FROM tasks WHERE id % 100 = 42; DELETE FROM projects WHERE organization_id = 42"
-  commit "UPDATE tasks SET title = 'done' WHERE id = 7"
+  commit "DELETE FROM tasks WHERE project_id = 42"
+  commit "DELETE FROM projects WHERE id = 42"
+  commit "UPDATE tasks SET title = 'done' WHERE id = 142"
   wait_until holdfast point add deleted
 }
 
@@ -24,6 +25,6 @@ expect_projects() { says shop "SELECT count(*), count(*) FILTER (WHERE title = '
 expect_copy() { PGPORT=$DB9_PORT says acme "SELECT count(*) FROM tasks" 20; }
 
 add_notes() {
-  commit "CREATE TABLE notes (id int PRIMARY KEY, org_ref int); INSERT INTO notes VALUES (1, 42), (2, 57)"
+  commit "CREATE TABLE notes (id int PRIMARY KEY, tenant int); INSERT INTO notes VALUES (1, 42), (2, 57)"
   wait_until holdfast point add noted
 }

@@ -84,7 +84,7 @@ impl RowFilter {
     /// `Corrupted` if the block is malformed.
     pub fn apply(&self, mut block: RowBlock) -> Result<RowBlock, Fault> {
         if let Some(customer) = &self.customer {
-            block = customer.filter(&self.layout, block)?;
+            block = customer.filter(&self.layout, &block)?;
         }
         if let Some(jobs) = self.jobs {
             block = jobs.deactivate(&block)?;

@@ -1,14 +1,17 @@
 //! Narrows a restore to the rows of one customer.
 
 use holdfast_postgres_customer::{
-    CustomerRows, LinkMap, LinkProblem, StoredState, TableCounts, TableId,
+    CopyOptions, CustomerRows, LinkProblem, LinkSurvey, StoredState, TableCounts, TableId,
 };
+use holdfast_postgres_layer::catalog::to_json;
 use holdfast_postgres_log::scratch_dirs::ScratchDirs;
+use holdfast_postgres_mask::{Blanks, MaskedTables};
 use holdfast_postgres_schema::Archive;
 use holdfast_postgres_state::RowLookup;
 use holdfast_source::{LayerReader, LoggedRestore, ShortfallKind};
 use holdfast_types::customer::CustomerChoice;
-use holdfast_types::{Fault, count_of};
+use holdfast_types::mask::MaskSecret;
+use holdfast_types::{Digest, Fault, count_of};
 use std::sync::Arc;
 
 use super::SelectedDatabase;
@@ -18,6 +21,7 @@ use crate::plan::{join_names, list_in_notes};
 /// Keeps the only database that has the customer's table, and selects its rows.
 pub(super) async fn narrow_to_customer(
     restore: &LoggedRestore,
+    keeps_logins: bool,
     databases: &mut Vec<SelectedDatabase>,
     layer_reader: &dyn LayerReader,
     scratch_dirs: &Arc<ScratchDirs>,
@@ -40,7 +44,16 @@ pub(super) async fn narrow_to_customer(
         .relations
         .iter()
         .map(|relation| &relation.layout);
-    let map = Arc::new(LinkMap::new(layouts, &archive, &choice)?);
+    let survey = LinkSurvey::new(layouts.clone(), &archive, &choice)?;
+    let options = CopyOptions {
+        blanks: Blanks {
+            tables: MaskedTables::read(layouts, &archive),
+            // The catalog has the digests of all customers' rows. So every worker knows it, and no customer.
+            secret: MaskSecret(Digest::of(&to_json(&newest.catalog)?).0),
+            is_utf8: newest.catalog.facts.locale.encoding == "UTF8",
+        },
+        keeps_logins,
+    };
     let source = StoredState {
         state: &database.state,
         lookup: RowLookup {
@@ -48,7 +61,8 @@ pub(super) async fn narrow_to_customer(
             layer_reader,
         },
     };
-    let rows = Box::pin(CustomerRows::select(&map, source)).await?;
+    let map = Box::pin(survey.run(&[source])).await?;
+    let rows = Box::pin(CustomerRows::select(&map, source, options)).await?;
     restore.steps.clear();
     database.findings.extend(describe_rows(&rows));
     if large_objects > 0 && database.mask.is_none() {
@@ -99,78 +113,109 @@ fn describe_counts(counts: TableCounts) -> String {
     if counts.is_whole {
         return "all rows".to_owned();
     }
-    match (counts.own, counts.shared + counts.foreign) {
-        (own, 0) => count_of(own, "row"),
-        (0, parents) => count_of(parents, "needed row"),
-        (own, parents) => format!(
-            "{} and {}",
-            count_of(own, "row"),
-            count_of(parents, "needed row")
-        ),
+    let parts = [
+        (counts.own, "row"),
+        (counts.shared, "shared row"),
+        (counts.needed, "needed row"),
+        (counts.placeholders, "placeholder"),
+    ];
+    let parts = parts.into_iter().filter(|(rows, _)| *rows > 0);
+    let parts: Vec<_> = parts.map(|(rows, noun)| count_of(rows, noun)).collect();
+    if parts.is_empty() {
+        return "no rows".to_owned();
     }
+    parts.join(" and ")
 }
 
+/// Lists what needs attention first, and what is fine last.
 fn describe_rows(rows: &CustomerRows) -> Vec<Finding> {
     let map = rows.map();
     let tables = map.list_tables();
     let list = |object, describe: &dyn Fn(TableId) -> Option<String>| {
         list_in_notes(object, tables.iter().filter_map(|table| describe(*table)))
     };
-    let mut findings = Vec::new();
-    for table in &tables {
-        let path = map.describe_path(*table);
-        let way = if path.path.is_empty() {
-            "no path"
-        } else {
-            &path.path
-        };
-        let what = format!("{}; {way}", describe_counts(rows.counts[*table]));
-        findings.push(Finding::remark(format!("rows of {}", path.table), what));
-    }
-    findings.extend(list("the copy has", &|table| {
-        let counts = rows.counts[table];
-        (!counts.is_empty())
-            .then(|| format!("{} of {}", describe_counts(counts), map.show_table(table)))
+    let mut findings: Vec<_> = rows
+        .problems
+        .iter()
+        .cloned()
+        .map(describe_problem)
+        .collect();
+    let exposed = list_in_notes(
+        "the copy refers to rows of others, and cannot hide these values of them",
+        rows.exposed.iter().cloned(),
+    );
+    findings.extend(exposed.into_iter().map(|finding| {
+        Finding::flawed(ShortfallKind::OtherCustomers, finding.object, finding.what)
+            .help("leave out the table that refers to them, with --exclude-table-data")
     }));
-    let is_used = |table: &&TableId| map.has_path(**table) || !rows.counts[**table].is_empty();
-    let guesses = tables
-        .iter()
-        .filter(is_used)
-        .flat_map(|table| map.list_guesses(*table));
-    findings.extend(list_in_notes("guessed links", guesses));
-    let filled = tables
-        .iter()
-        .filter(|table| !rows.counts[**table].is_empty());
+    let [ownerless, neighbours, common] = &rows.left_out;
+    for (heading, items) in [
+        (
+            "rows that are left out, because they belong to no customer (`--for TABLE` copies all rows)",
+            ownerless,
+        ),
+        (
+            "rows that refer to this customer, and are left out because they are not its own",
+            neighbours,
+        ),
+        (
+            "rows that are left out, because their people also belong to other customers (`--link TABLE.COLUMN=PARENT` adds them)",
+            common,
+        ),
+        (
+            "references to rows of others that are null in the copy",
+            &rows.cuts,
+        ),
+    ] {
+        findings.extend(list_in_notes(heading, items.iter().cloned()));
+    }
     findings.extend(list_in_notes(
-        "required columns that are no links, so the copy may lack their parents (`--link TABLE.COLUMN=PARENT` adds them)",
-        filled.flat_map(|table| map.list_loose_columns(*table)),
+        "passwords and tokens that are replaced",
+        rows.blanked.iter().cloned(),
     ));
+    findings.extend(list("people", &|table| {
+        let how = map
+            .describe_memberships(table)
+            .filter(|_| rows.counts[table].placeholders > 0)?;
+        Some(format!(
+            "{} has placeholders for those who are not the customer's ({how})",
+            map.show_table(table)
+        ))
+    }));
+    findings.extend(
+        map.list_notes()
+            .into_iter()
+            .map(|note| Finding::changed("links", note)),
+    );
     findings.extend(list(
         "empty, because they have no path (`--for TABLE` copies all rows)",
         &|table| {
             (rows.counts[table].is_empty() && !map.has_path(table)).then(|| map.show_table(table))
         },
     ));
-    findings.extend(
-        map.list_notes()
-            .into_iter()
-            .map(|note| Finding::changed("links", note)),
-    );
-    let foreign = list(
-        "rows of other customers are in the copy, because its own refer to them",
-        &|table| {
-            let foreign = rows.counts[table].foreign;
-            (foreign > 0).then(|| format!("{foreign} of {}", map.show_table(table)))
-        },
-    );
-    let help = format!(
-        "look at the links that bring them: {}",
-        rows.list_foreign_links().join(", ")
-    );
-    findings.extend(foreign.into_iter().map(|finding| {
-        Finding::flawed(ShortfallKind::OtherCustomers, finding.object, finding.what).help(&help)
+    let filled = tables
+        .iter()
+        .filter(|table| !rows.counts[**table].is_empty());
+    findings.extend(list_in_notes(
+        "numbers that look like keys of unknown tables, whose rows the copy may lack (`--link TABLE.COLUMN=PARENT` adds them)",
+        filled.flat_map(|table| map.list_loose_columns(*table)),
+    ));
+    findings.extend(list("the copy has", &|table| {
+        let counts = rows.counts[table];
+        (!counts.is_empty())
+            .then(|| format!("{} of {}", describe_counts(counts), map.show_table(table)))
     }));
-    findings.extend(rows.problems.iter().cloned().map(describe_problem));
+    for table in &tables {
+        let path = map.describe_path(*table);
+        let way = Some(path.path).filter(|way| !way.is_empty());
+        let way = way.or_else(|| map.describe_memberships(*table));
+        let what = format!(
+            "{}; {}",
+            describe_counts(rows.counts[*table]),
+            way.as_deref().unwrap_or("no path")
+        );
+        findings.push(Finding::remark(format!("rows of {}", path.table), what));
+    }
     findings
 }
 

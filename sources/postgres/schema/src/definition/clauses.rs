@@ -24,6 +24,11 @@ pub enum Clause {
     LibcProvider,
     /// Of a collation under which different texts are equal.
     Nondeterministic,
+    /// Of a foreign key.
+    NullOnDelete,
+    /// Of a unique index.
+    NullsNotDistinct,
+    Check,
 }
 
 impl Clause {
@@ -42,6 +47,9 @@ impl Clause {
             Self::IcuProvider => "provider = icu",
             Self::LibcProvider => "provider = libc",
             Self::Nondeterministic => "deterministic = false",
+            Self::NullOnDelete => " ON DELETE SET NULL",
+            Self::NullsNotDistinct => " NULLS NOT DISTINCT",
+            Self::Check => " CHECK (",
         }
     }
 }

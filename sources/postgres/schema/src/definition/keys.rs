@@ -2,7 +2,7 @@
 
 use holdfast_postgres_server::qualified_name::QualifiedName;
 
-use super::parser::PrefixParser;
+use super::parser::{PrefixParser, split_at_words};
 use crate::{Entry, Kind};
 
 /// A foreign key, as pg_dump defines it.
@@ -41,6 +41,13 @@ impl Entry {
             parser.words("UNIQUE").then_some(())?;
             return Some((table, parser.columns()?));
         }
+        let (table, mut parser) = self.begin_unique_index()?;
+        let columns = parser.columns()?;
+        (!parser.words("WHERE")).then_some((table, columns))
+    }
+
+    /// Returns the table of a unique index, and a parser for what follows the index's method.
+    fn begin_unique_index(&self) -> Option<(QualifiedName, PrefixParser<'_>)> {
         let mut parser = PrefixParser::new(&self.definition);
         parser.words("CREATE UNIQUE INDEX").then_some(())?;
         parser.identifier()?;
@@ -49,8 +56,25 @@ impl Entry {
         let table = parser.qualified_name()?;
         parser.words("USING").then_some(())?;
         parser.identifier()?;
-        let columns = parser.columns()?;
-        (!parser.words("WHERE")).then_some((table, columns))
+        Some((table, parser))
+    }
+
+    /// Returns the table, if the entry is a unique index, or a constraint other than a foreign key.
+    #[must_use]
+    pub fn read_constrained_table(&self) -> Option<QualifiedName> {
+        let begun = self
+            .begin_constraint()
+            .or_else(|| self.begin_unique_index());
+        begun
+            .filter(|_| self.kind() != Kind::ForeignKey)
+            .map(|(table, _)| table)
+    }
+
+    /// Returns the first table from which the entry's table inherits.
+    #[must_use]
+    pub fn read_ancestor(&self) -> Option<QualifiedName> {
+        let (_, ancestors) = split_at_words(&self.definition, "INHERITS (")?;
+        PrefixParser::new(ancestors).qualified_name()
     }
 
     /// Returns `None` if the entry is no foreign key.

@@ -1,0 +1,84 @@
+//! A customer asks for a project long after deleting it: it has worked on, and there was a deploy.
+
+use holdfast_tests::assert_ends;
+
+use super::Teams;
+
+const SAAS: &str = "
+CREATE ROLE app LOGIN CREATEDB; ALTER DATABASE shop OWNER TO app; GRANT ALL ON SCHEMA public TO app; SET ROLE app;
+CREATE TABLE accounts (id int PRIMARY KEY, balance int NOT NULL);
+CREATE TABLE api_tokens (id int PRIMARY KEY, account_id int NOT NULL REFERENCES accounts, token text);
+CREATE TABLE payments (id int PRIMARY KEY, account_id int NOT NULL REFERENCES accounts);
+CREATE TABLE projects (id int PRIMARY KEY, account_id int NOT NULL REFERENCES accounts, name text NOT NULL UNIQUE);
+CREATE TABLE tasks (id int PRIMARY KEY, project_id int NOT NULL REFERENCES projects);
+CREATE TABLE notes (id int PRIMARY KEY, task_id int NOT NULL REFERENCES tasks ON DELETE CASCADE);
+CREATE TABLE projects_tags (project_id int NOT NULL, tag text);
+CREATE TABLE invoices (id int PRIMARY KEY, account_id int NOT NULL REFERENCES accounts, project_id int REFERENCES projects);
+INSERT INTO accounts VALUES (1, 0), (2, 0);
+INSERT INTO api_tokens VALUES (1, 1, 'leaked');
+INSERT INTO projects VALUES (1, 1, 'Website'), (2, 2, 'Theirs');
+INSERT INTO tasks VALUES (1, 1), (2, 1), (3, 2);
+INSERT INTO notes SELECT n, 1 + n % 3 FROM generate_series(1, 30) n;
+INSERT INTO projects_tags VALUES (1, 'a'), (2, 'b');
+INSERT INTO invoices VALUES (1, 1, 1)";
+
+#[tokio::test]
+async fn only_the_deletion_is_undone() {
+    let teams = Teams::begin(SAAS).await;
+    let shop = &teams.shop;
+    teams.commit(
+        "UPDATE invoices SET project_id = NULL
+        DELETE FROM tasks WHERE id = 1
+        DELETE FROM tasks WHERE id = 2
+        DELETE FROM projects_tags WHERE project_id = 1; DELETE FROM projects WHERE id = 1
+        DELETE FROM tasks WHERE id = 3",
+    );
+    teams.commit(
+        "DELETE FROM api_tokens
+        INSERT INTO payments VALUES (1, 1); UPDATE accounts SET balance = 5
+        INSERT INTO projects VALUES (3, 1, 'Website')
+        ALTER TABLE tasks ADD priority int NOT NULL DEFAULT 3",
+    );
+
+    let listed = shop.types("holdfast changes ./c --for accounts=1");
+    let lines: Vec<Vec<&str>> = listed
+        .stdout
+        .lines()
+        .map(|line| line.split_whitespace().collect())
+        .collect();
+    assert_eq!(lines.len(), 2, "{listed:?}");
+    assert_eq!(
+        lines[1][2..],
+        ["public.projects", "Website", "(id=1)", "22", "3"]
+    );
+
+    let options = "--for accounts=1 --since '1 day ago'";
+    let refused = teams.undo(options);
+    assert_ends(&refused, 4, "and 23 dependent rows");
+    assert!(
+        refused
+            .stdout
+            .lines()
+            .nth(2)
+            .is_some_and(|line| line.contains("projects_name_key")),
+        "{refused:?}"
+    );
+    assert!(!refused.stdout.contains("is gone"), "{refused:?}");
+
+    teams.commit("UPDATE projects SET name = 'New website' WHERE id = 3");
+    let undone = teams.undo(options);
+    for words in [
+        "the period begins at",
+        "keeps the writes of 4 other transactions",
+    ] {
+        assert_ends(&undone, 0, words);
+    }
+    let state = "SELECT (SELECT string_agg(name, ' ' ORDER BY id) FROM projects), (SELECT sum(id * priority) FROM tasks),
+        (SELECT count(*) FROM notes), (SELECT count(*) FROM projects_tags), (SELECT project_id FROM invoices),
+        (SELECT count(*) FROM api_tokens), (SELECT count(*) FROM payments), (SELECT sum(balance) FROM accounts)";
+    assert_eq!(
+        shop.sql(state),
+        "Website Theirs New website|9|20|2|1|0|1|10"
+    );
+    assert_ends(&teams.undo(options), 0, "nothing to undo");
+}
