@@ -21,8 +21,8 @@ pub(crate) fn find(core: &Core, chain: &Chain) -> String {
     });
     let recorded = || {
         manifests()
-            .filter_map(|layer| layer.options.get(OPTION))
-            .last()
+            .rev()
+            .find_map(|layer| layer.options.get(OPTION))
             .cloned()
     };
     scheduled.or_else(recorded).unwrap_or_default()

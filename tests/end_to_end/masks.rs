@@ -233,7 +233,7 @@ fn the_application_works_on_a_copy_that_a_draft_has_masked() {
 const TEAMS: &str = "CREATE TABLE teams (id serial PRIMARY KEY, national_id bigint UNIQUE);
 CREATE TABLE reset_tokens (token uuid PRIMARY KEY, team_id int REFERENCES teams);
 CREATE TABLE ar_internal_metadata (key text PRIMARY KEY, value text);
-CREATE TABLE notes (id serial PRIMARY KEY, team_ref int);
+CREATE TABLE notes (id serial PRIMARY KEY, tenant int);
 INSERT INTO teams VALUES (1, 12345678);
 INSERT INTO reset_tokens VALUES ('deadbeef-dead-4eef-8ead-beefdeadbeef', 1);
 INSERT INTO ar_internal_metadata VALUES ('environment', 'production');

@@ -41,6 +41,7 @@ async fn without_a_cluster_the_last_commits_are_collected_or_the_restore_is_refu
     for change in [
         "SELECT lo_create(7000)",
         "SELECT lo_unlink(7000); CREATE INDEX ON orders (id)",
+        "DROP INDEX orders_id_idx; ALTER TABLE orders DROP CONSTRAINT orders_pkey",
     ] {
         shop.sql(change);
         assert_ends(&shop.types(restore), 4, "a migration or a large object");

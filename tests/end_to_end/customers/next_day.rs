@@ -17,7 +17,7 @@ CREATE TABLE invoices (id int PRIMARY KEY, account_id int NOT NULL REFERENCES ac
 INSERT INTO accounts VALUES (1, 0), (2, 0);
 INSERT INTO api_tokens VALUES (1, 1, 'leaked');
 INSERT INTO projects VALUES (1, 1, 'Website'), (2, 2, 'Theirs');
-INSERT INTO tasks VALUES (1, 1), (2, 1), (3, 2);
+INSERT INTO tasks VALUES (1, 1), (2, 1), (3, 2), (4, 2), (5, 2);
 INSERT INTO notes SELECT n, 1 + n % 3 FROM generate_series(1, 30) n;
 INSERT INTO projects_tags VALUES (1, 'a'), (2, 'b');
 INSERT INTO invoices VALUES (1, 1, 1)";
@@ -78,7 +78,7 @@ async fn only_the_deletion_is_undone() {
         (SELECT count(*) FROM api_tokens), (SELECT count(*) FROM payments), (SELECT sum(balance) FROM accounts)";
     assert_eq!(
         shop.sql(state),
-        "Website Theirs New website|9|20|2|1|0|1|10"
+        "Website Theirs New website|36|20|2|1|0|1|10"
     );
     assert_ends(&teams.undo(options), 0, "nothing to undo");
 }

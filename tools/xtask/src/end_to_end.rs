@@ -10,7 +10,14 @@ use crate::{Result, tree};
 pub(crate) fn run(module: &str, variables: &[(&str, String)]) -> Result<()> {
     run_command(
         Command::new(env!("CARGO"))
-            .args(["test", "--locked", "--test", END_TO_END, "--"])
+            .args([
+                "test",
+                "--locked",
+                "--workspace",
+                "--test",
+                END_TO_END,
+                "--",
+            ])
             .args([&format!("{module}::"), "--include-ignored", "--nocapture"])
             .envs(variables.iter().cloned())
             .env("CARGO_TARGET_DIR", tree::target_directory())

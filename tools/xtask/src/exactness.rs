@@ -60,7 +60,7 @@ pub(crate) fn run(arguments: &ExactnessArguments) -> Result<()> {
     };
     let mut command = Command::new(env!("CARGO"));
     command
-        .args(["test", "--locked", "--test", suite, "--"])
+        .args(["test", "--locked", "--workspace", "--test", suite, "--"])
         .args(["--nocapture", "--include-ignored", "--test-threads=1"])
         .args(tests)
         .current_dir(tree::root())

@@ -50,7 +50,10 @@ pub(crate) fn run(arguments: &HuntArguments) -> Result<ExitCode> {
     let root = tree::root();
     let target = tree::target_directory();
     postgres::provide(&root)?;
-    execute(&root, "cargo build --locked --quiet --bin holdfast-hunt")?;
+    execute(
+        &root,
+        "cargo build --locked --quiet --workspace --bin holdfast-hunt",
+    )?;
     let mut hunt = Command::new(target.join("debug/holdfast-hunt"));
     if let Some(build) = choose_build(&arguments.arguments) {
         let (profile, directory) = match build {

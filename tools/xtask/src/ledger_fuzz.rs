@@ -25,7 +25,7 @@ pub(crate) struct LedgerFuzzArguments {
 const FAST: &str =
     "test --quiet --locked --profile sim --package holdfast-ledger --test ledger marathon";
 /// The cargo arguments for the build that `cargo test` has already made.
-const AS_BUILT: &str = "test --quiet --locked --test ledger marathon";
+const AS_BUILT: &str = "test --quiet --locked --workspace --test ledger marathon";
 
 /// The distance between the first seeds of two processes. It exceeds the number that any process
 /// uses.

@@ -61,11 +61,11 @@ pub(crate) fn find(metadata: &Metadata) -> Vec<&Target> {
         .collect()
 }
 
-/// Returns the cargo arguments that select test programs by name. Unlike `--package`, they keep the
-/// features of the whole workspace, so that nothing is compiled again.
+/// Returns the cargo arguments that select test programs by name. Without `--workspace`, cargo would take
+/// the features of only their packages, and compile those again.
 pub(crate) fn select<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let flags = names.into_iter().map(|name| format!("--test {name}"));
-    flags.collect::<Vec<_>>().join(" ")
+    format!("--workspace {}", flags.collect::<Vec<_>>().join(" "))
 }
 
 /// Which tests of a program run.

@@ -344,7 +344,7 @@ impl LinkMap {
     fn may_lead_to_customer(&self, candidates: &[TargetId]) -> bool {
         candidates
             .iter()
-            .any(|target| self.has_path(self.targets[*target].table))
+            .any(|target| self.roles[self.targets[*target].table].may_have_path)
     }
 
     /// Fails if some of the named rows do not exist. `when` says where they were looked for.
@@ -474,8 +474,10 @@ impl LinkMap {
             return None;
         }
         let links = self.list_all_links().map(|(_, link)| link);
-        let links =
-            links.filter(|link| self.find_parent(link) == Some(table) && self.has_path(link.table));
+        let links = links.filter(|link| {
+            self.find_parent(link) == Some(table)
+                && (link.is_membership || self.has_path(link.table))
+        });
         let (memberships, others): (Vec<_>, Vec<_>) = links.partition(|link| link.is_membership);
         let spell = |link: &&Link| self.tables.spell(link.table, &link.columns);
         if !memberships.is_empty() {
@@ -643,7 +645,7 @@ impl LinkMap {
     #[must_use]
     pub fn find_nested_set(&self, table: TableId) -> Option<LinkProblem> {
         let has = |name| self.tables.all[table].find_column(name).is_some();
-        (has("lft") && (has("rgt") || has("rght"))).then(|| {
+        (has("lft") && (has("rgt") || has("rght")) && !has("root_id")).then(|| {
             let what = "it is a nested set, so the customer's old numbers in lft may overlap those of other customers";
             self.make_problem(table, what.to_owned(), "rebuild the tree with your application, before anybody uses it".to_owned())
         })

@@ -11,8 +11,10 @@
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use crate::binding::PLACEHOLDERS;
 use crate::link_map::{Link, LinkId, LinkMap, LinkOrigin, TableKind, TargetId};
 use crate::owners::{KeyId, Owner, OwnerGraph, RowFacts};
+use crate::people::MAX_TENANT_DEPTH;
 use crate::tables::TableScope;
 
 /// The number of links over which a row can be a person's data. It also ends a cycle.
@@ -122,8 +124,8 @@ struct Judge<'a> {
     by_key: HashMap<KeyId, SmallVec<&'a RowFacts, 1>>,
     /// The rows without an owner that refer to each key.
     followers: HashMap<KeyId, Vec<&'a RowFacts>>,
-    /// The owners of each person's memberships.
-    memberships: HashMap<KeyId, Owner>,
+    /// Each person's memberships.
+    memberships: HashMap<KeyId, Vec<&'a RowFacts>>,
     /// The keys of the tenants that the named rows belong to.
     own_tenants: BTreeSet<KeyId>,
     fates: Fates,
@@ -162,8 +164,7 @@ impl<'a> Judge<'a> {
                     judge.followers.entry(*key).or_default().push(row);
                 }
                 if graph.map.links[*link].is_membership {
-                    let joined = judge.memberships.entry(*key).or_default();
-                    *joined = joined.join(owner);
+                    judge.memberships.entry(*key).or_default().push(row);
                 }
             }
         }
@@ -201,14 +202,39 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// Returns the customers that a person belongs to.
+    /// Says whose tenant a row without an owner is a part of.
+    fn find_tenant(&mut self, row: &RowFacts, depth: usize) -> Owner {
+        let mut owner = Owner::Nobody;
+        for (link, key) in row.references.iter().filter(|_| depth > 0) {
+            match self.find_kind(*key) {
+                TableKind::Tenants if self.own_tenants.contains(key) => {
+                    owner = owner.join(Owner::Customer)
+                }
+                TableKind::Tenants => owner = owner.join(Owner::Another),
+                TableKind::Things if self.map.is_required(&self.map.links[*link]) => {
+                    for parent in self.find_rows(*key) {
+                        owner = owner.join(self.find_tenant(parent, depth - 1));
+                    }
+                }
+                _ => {}
+            }
+        }
+        owner
+    }
+
+    /// Returns the customers that a person belongs to. The members of the customer's tenant count as its own.
     fn find_customers(&mut self, person: &RowFacts) -> Owner {
         let mut customers = self.graph.judge_facts(person);
-        let is_homeless = customers == Owner::Nobody;
+        if customers != Owner::Nobody {
+            return customers;
+        }
         for key in &person.keys {
-            if is_homeless {
-                self.add_lead(*key, Lead::Person);
-                customers = customers.join(self.memberships.get(key).copied().unwrap_or_default());
+            self.add_lead(*key, Lead::Person);
+            for membership in self.memberships.get(key).cloned().unwrap_or_default() {
+                customers = customers.join(match self.graph.judge_facts(membership) {
+                    Owner::Nobody => self.find_tenant(membership, MAX_TENANT_DEPTH),
+                    owner => owner,
+                });
             }
         }
         customers
@@ -234,21 +260,37 @@ impl<'a> Judge<'a> {
             TableKind::Tenants => return Holder::Nobody,
             TableKind::Things | TableKind::PersonalData => {}
         }
+        let is_ownerless = self.graph.judge_facts(row) == Owner::Nobody;
+        if is_ownerless
+            && matches!(
+                self.find_tenant(row, MAX_TENANT_DEPTH),
+                Owner::Another | Owner::Disputed
+            )
+        {
+            return Holder::Stranger;
+        }
         let mut holder = Holder::Nobody;
         for (link, key) in &row.references {
             let kind = self.find_kind(*key);
-            if is_other_tenant(self, key) {
-                return Holder::Stranger;
-            }
             if self.map.links[*link].is_personal
                 && matches!(kind, TableKind::People | TableKind::PersonalData)
                 && depth < MAX_PERSONAL_DEPTH
             {
                 let parents = self.find_rows(*key);
+                let is_none = self
+                    .graph
+                    .key(*key)
+                    .list_values()
+                    .all(|value| PLACEHOLDERS.contains(&value));
+                let missing = if is_none {
+                    Holder::Nobody
+                } else {
+                    Holder::Stranger
+                };
                 let holders = parents
                     .into_iter()
                     .map(|parent| self.find_holder(parent, depth + 1));
-                holder = holder.max(holders.max().unwrap_or(Holder::Stranger));
+                holder = holder.max(holders.max().unwrap_or(missing));
             }
         }
         holder
@@ -294,7 +336,8 @@ impl<'a> Judge<'a> {
         let is_attached =
             links().any(|(link, key)| link.attaches() && self.find_reason_of(key).is_some());
         let is_only_one = links().any(|(link, key)| {
-            map.is_one_to_one(link) && self.find_reason_of(key) == Some(CopyReason::Personal)
+            (link.is_membership || map.is_one_to_one(link))
+                && self.find_reason_of(key) == Some(CopyReason::Personal)
         });
         let mut parents = links().filter(|(link, _)| link.decides()).peekable();
         let may_be_shared = match parents.peek() {

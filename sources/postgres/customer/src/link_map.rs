@@ -123,6 +123,8 @@ pub(crate) struct TableRole {
     /// Its targets that links may refer to.
     pub(crate) targets: BTreeSet<TargetId>,
     pub(crate) has_path: bool,
+    /// Whether it has one, or may get one when the doubts are settled.
+    pub(crate) may_have_path: bool,
     /// The first link of its shortest path.
     pub(crate) next_link: Option<LinkId>,
     /// Whether `NOT NULL` links alone give each of its rows an owner.
@@ -155,6 +157,8 @@ pub struct LinkMap {
     pub(crate) unfollowed: Vec<usize>,
     /// The links that could lead to the customer, but only remember a choice.
     pub(crate) pointers: Vec<LinkId>,
+    /// The tables of the people who use the application.
+    pub(crate) logins: Vec<TableId>,
     /// Why some optional links of the user were skipped.
     pub(crate) skipped: Vec<String>,
 }
@@ -210,7 +214,9 @@ impl LinkMap {
                 columns: own.key.clone(),
                 is_unique: true,
             });
+        let logins = (0..tables.all.len()).filter(|table| tables.all[*table].has_logins());
         let mut map = Self {
+            logins: logins.collect(),
             roles: tables.all.iter().map(|_| TableRole::default()).collect(),
             targets: keys.collect(),
             tables,

@@ -12,6 +12,7 @@ use crate::names::{
     find_stem, has_customer_word, has_reference_ending, is_type_column, split_words, strip_endings,
 };
 use crate::tables::{TableColumn, TableScope};
+use crate::vocabulary::{is_actor_column, is_people_table};
 
 /// The stems of columns that mean another parent in each table.
 const VAGUE_STEMS: [&str; 10] = [
@@ -183,12 +184,14 @@ impl LinkMap {
         let is_namesake = !root.is_unique
             && matches!(root.columns[..], [only] if self.tables.all[root.table].columns[only].name == *name)
             && (has_reference_ending(name) || has_customer_word(name));
-        let stem =
-            find_stem(name).or_else(|| has_reference_ending(name).then(|| strip_endings(name)));
+        // `issue_from_id` and `issue_ref` both mean an issue.
+        let stripped =
+            (has_reference_ending(name) || name.ends_with("_by")).then(|| strip_endings(name));
+        let mut stems = find_stem(name).into_iter().chain(stripped);
         let (columns, target) = if is_namesake {
             (vec![column], self.root)
         } else {
-            self.guess_by_stem(table, column, &stem?, declared)?
+            stems.find_map(|stem| self.guess_by_stem(table, column, &stem, declared))?
         };
         let is_own_key = self
             .tables
@@ -221,6 +224,14 @@ impl LinkMap {
             (Some(parent), _) if parent == table => None,
             (Some(parent), _) => self.match_key(table, column, parent),
             (None, _) if stem == ["parent"] => self.match_key(table, column, table),
+            (None, _) if is_actor_column(&own.columns[column].name) => {
+                let is_people =
+                    |table: &&TableId| is_people_table(&self.tables.all[**table].name.name);
+                let [&people] = self.logins.iter().filter(is_people).collect::<Vec<_>>()[..] else {
+                    return None;
+                };
+                self.match_key(table, column, people)
+            }
             (None, _) => None,
         }
     }

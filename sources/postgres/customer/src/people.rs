@@ -9,21 +9,27 @@ use crate::link_map::{
     Link, LinkId, LinkMap, LinkOrigin, LinkParent, LinkRank, TableId, TableKind,
 };
 use crate::names::{split_words, strip_endings};
-use crate::tables::TableScope;
+use crate::tables::{LinkedTable, TableScope};
 use crate::vocabulary as words;
 
-impl LinkMap {
-    /// Whether the rows of a table are the people who use the application.
-    pub(crate) fn has_logins(&self, table: TableId) -> bool {
-        let own = &self.tables.all[table];
-        let has = |test: fn(&str) -> bool| own.list_column_names().any(test);
-        // `project_users` and `admins` only refer to a user.
-        let is_join_table = own
-            .list_column_names()
-            .any(|name| strip_endings(name) == ["user"]);
+/// The number of links between a membership and its tenant.
+pub(crate) const MAX_TENANT_DEPTH: usize = 2;
+
+impl LinkedTable {
+    /// Whether its rows are the people who use the application.
+    pub(crate) fn has_logins(&self) -> bool {
+        let has = |test: fn(&str) -> bool| self.list_column_names().any(test);
+        // `project_users` only refers to a user.
+        let is_join_table =
+            has(|name| strip_endings(name) == ["user"]) && !has(words::is_login_column);
         has(words::is_password_column) && has(words::is_login_column)
-            || words::is_people_table(&own.name.name)
-                && (!is_join_table || own.key.len() == 1 && has(words::is_login_column))
+            || words::is_people_table(&self.name.name) && !is_join_table
+    }
+}
+
+impl LinkMap {
+    pub(crate) fn has_logins(&self, table: TableId) -> bool {
+        self.logins.contains(&table)
     }
 
     /// Whether the rows of a table are people of any kind.
@@ -142,12 +148,27 @@ impl LinkMap {
         )
     }
 
+    /// Whether a table's rows are parts of what the root belongs to, as teams are of a project's organisation.
+    fn is_below_tenant(&self, table: TableId, depth: usize) -> bool {
+        let links = self
+            .list_links(table)
+            .filter(|(_, link)| depth > 0 && self.is_required(link));
+        let mut parents = links.filter_map(|(_, link)| self.find_parent(link));
+        parents.any(|parent| match self.roles[parent].kind {
+            TableKind::Tenants => true,
+            TableKind::Things => self.is_below_tenant(parent, depth - 1),
+            TableKind::People | TableKind::PersonalData => false,
+        })
+    }
+
     fn is_membership(&self, link: &Link) -> bool {
         let is_people = |table: &TableId| self.roles[*table].kind == TableKind::People;
         let Some(people) = self.find_parent(link).filter(is_people) else {
             return false;
         };
-        if !self.has_path(link.table) || link.origin == LinkOrigin::StoppedKey {
+        if link.origin == LinkOrigin::StoppedKey
+            || !self.has_path(link.table) && !self.is_below_tenant(link.table, MAX_TENANT_DEPTH)
+        {
             return false;
         }
         if self.is_root(link.table) {
@@ -163,6 +184,7 @@ impl LinkMap {
                 && !self.has_column(link, words::is_actor_column);
         let is_below_customer = parents().any(|parent| {
             parent == self.root_table()
+                || self.roles[parent].kind == TableKind::Tenants
                 || self.has_path(parent)
                     && words::is_tenant_table(&self.tables.all[parent].name.name)
         });

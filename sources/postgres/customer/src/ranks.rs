@@ -116,6 +116,33 @@ impl LinkMap {
         }
     }
 
+    pub(crate) fn find_possible_paths(&mut self) {
+        loop {
+            let is_next = |table: &TableId| {
+                let role = &self.roles[*table];
+                let links = self
+                    .list_links(*table)
+                    .filter(|(_, link)| self.may_decide(link) && !self.is_pointer(link));
+                let doubted = role.doubts.iter().flat_map(|doubt| &doubt.candidates);
+                let doubted = doubted
+                    .map(|target| self.targets[*target].table)
+                    .filter(|_| !self.is_shared(*table));
+                let mut parents = links
+                    .filter_map(|(_, link)| self.find_parent(link))
+                    .chain(doubted);
+                !role.may_have_path
+                    && (role.has_path || parents.any(|parent| self.roles[parent].may_have_path))
+            };
+            let next: Vec<TableId> = (0..self.roles.len()).filter(is_next).collect();
+            if next.is_empty() {
+                return;
+            }
+            for table in next {
+                self.roles[table].may_have_path = true;
+            }
+        }
+    }
+
     fn find_always_owned(&mut self, usable: &[LinkId]) {
         let links = usable.iter().map(|id| &self.links[*id]);
         let certain = links.filter(|link| self.is_certain(link));

@@ -193,6 +193,7 @@ impl LinkSurvey {
             }
         }
         map.rank_links();
+        map.find_possible_paths();
         map.find_people();
         map
     }
@@ -359,10 +360,8 @@ impl Trial<'_, '_> {
                 (_, None) => continue,
                 (exact, Some(sample)) => {
                     let noun = split_class(&class).pop().unwrap_or_default();
-                    let alike = map
-                        .tables
-                        .nouns
-                        .list_ending_with(&noun)
+                    let alike = self
+                        .list_alike(table, &noun)
                         .into_iter()
                         .filter(|_| exact.is_none());
                     let mut named: Vec<_> = exact.into_iter().chain(alike).collect();
@@ -392,10 +391,7 @@ impl Trial<'_, '_> {
                 None if self.survey.filled.contains(&table) || !has_reference_ending(name) => {
                     Verdict::NoLink
                 }
-                None => Verdict::Doubt(
-                    DoubtReason::Unseen,
-                    self.suggest_parent(table, question).into_iter().collect(),
-                ),
+                None => Verdict::Doubt(DoubtReason::Unseen, self.suggest_parents(table, question)),
             };
         }
         // `organization_users` is no rival of `users`, because it refers to them.
@@ -411,10 +407,8 @@ impl Trial<'_, '_> {
                 && !is_vague(&stem)
                 && !question.named.is_some_and(refers)
         };
-        let alike = map
-            .tables
-            .nouns
-            .list_ending_with(&stem.concat())
+        let alike = self
+            .list_alike(table, &stem.concat())
             .into_iter()
             .filter(is_rival);
         let mut named: Vec<_> = question.named.into_iter().collect();
@@ -426,13 +420,35 @@ impl Trial<'_, '_> {
         self.judge_sample(table, question, &named, &sample)
     }
 
-    /// Returns the table that the last words of a column's name stand for, the most words first.
-    fn suggest_parent(&self, table: TableId, question: &Question) -> Option<TableId> {
+    /// Lists the tables that the last words of a column's name stand for, as in `default_status_id`.
+    fn suggest_parents(&self, table: TableId, question: &Question) -> Vec<TableId> {
         let tables = &self.survey.map.tables;
         let own = &tables.all[table];
         let words = strip_endings(&own.columns[question.column].name);
         let mut runs = (0..words.len()).map(|first| &words[first..]);
-        runs.find_map(|run| tables.nouns.find_for_column(run, &own.name))
+        let exact = runs.find_map(|run| tables.nouns.find_for_column(run, &own.name));
+        let noun = words.last().filter(|_| words.len() > 1 && exact.is_none());
+        let alike = noun
+            .into_iter()
+            .flat_map(|noun| self.list_alike(table, noun));
+        exact
+            .into_iter()
+            .chain(alike)
+            .filter(|parent| *parent != table)
+            .collect()
+    }
+
+    /// Lists the tables of a table's schema whose names end with a noun.
+    fn list_alike(&self, table: TableId, noun: &str) -> Vec<TableId> {
+        let tables = &self.survey.map.tables;
+        let is_near =
+            |other: &TableId| tables.all[*other].name.schema == tables.all[table].name.schema;
+        tables
+            .nouns
+            .list_ending_with(noun)
+            .into_iter()
+            .filter(is_near)
+            .collect()
     }
 
     /// Lists the tables that a column may mean although it is not named after them, the likeliest first.
@@ -441,13 +457,11 @@ impl Trial<'_, '_> {
             draft, questions, ..
         } = self.survey;
         let column = &draft.tables.all[table].columns[question.column];
-        let suggested = self
-            .suggest_parent(table, question)
-            .filter(|parent| *parent != table);
+        let suggested = self.suggest_parents(table, question);
         let is_person = is_actor_column(&column.name) || is_holder_column(&column.name);
         // In a table with a path, most such columns refer to lookup tables.
         let is_open = question.type_column.is_some()
-            || suggested.is_none()
+            || suggested.is_empty()
                 && !draft.has_path(table)
                 && !column.name.to_lowercase().ends_with("key");
         let may_be_parent = |other: &TableId| {
@@ -458,13 +472,18 @@ impl Trial<'_, '_> {
                     || question.type_column.is_some()
                     || draft.has_people(*other)
                     || draft.is_root(*other));
+            // Schemas with the same tables have the same small numbers.
+            let is_near = draft.is_root(*other)
+                || draft.tables.all[*other].name.schema == draft.tables.all[table].name.schema;
             let is_own_key =
                 *other == table && (!is_random || draft.tables.all[table].key == [question.column]);
-            !is_own_key && (Some(*other) == suggested || may_have_path && (is_random || is_meant))
+            !is_own_key
+                && (suggested.contains(other)
+                    || may_have_path && (is_random || is_meant && is_near))
         };
         let mut tables: Vec<_> = (0..draft.roles.len()).filter(may_be_parent).collect();
         tables.sort_by_key(|other| {
-            let is_named = Some(*other) == suggested || question.named == Some(*other);
+            let is_named = suggested.contains(other) || question.named == Some(*other);
             (
                 !is_named,
                 is_person && !draft.has_logins(*other),

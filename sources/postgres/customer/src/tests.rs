@@ -426,7 +426,7 @@ fn the_copy_of_a_project_has_no_other_organisation() {
     ];
     assert_eq!(
         copy(schema, "projects=1", &rows),
-        "Own+ Needed - Personal+ Personal+ - Shared -"
+        "Own Needed - Personal Personal - Shared -"
     );
 }
 

@@ -16,11 +16,13 @@ const TENANTS: &str = "account client company customer group org organisation or
 const MEMBERSHIPS: &str =
     "affiliation collaboration collaborator employment member membership seat teammate";
 /// Join tables that are memberships if they lead straight to the root.
-const GRANTS: &str = "access admin employee manager owner participant permission role staff user";
+const GRANTS: &str =
+    "access admin employee manager owner participant permission profile role staff user";
 /// The stems of columns that name the person whose a row is.
 const HOLDERS: &str = "holder member owner person receiver recipient sender user";
 /// The last words of columns that name the person who did something.
-const ACTORS: &str = "actor assignee author by commenter creator editor reporter reviewer uploader";
+const ACTORS: &str =
+    "actor assigned assignee author by commenter creator editor reporter reviewer uploader";
 /// Tables whose rows go with the thing that they are about, whoever wrote them.
 const CONTENTS: &str =
     "annotation answer attachment comment like note reaction reply review vote watcher";
@@ -97,7 +99,9 @@ pub(crate) fn is_membership_table(table: &str) -> bool {
 }
 
 pub(crate) fn is_grant_table(table: &str) -> bool {
-    ends_with(table, GRANTS) || split_words(table).iter().any(|word| word == "users")
+    ends_with(table, GRANTS)
+        || table.ends_with("profile")
+        || split_words(table).iter().any(|word| word == "users")
 }
 
 pub(crate) fn is_role_column(column: &str) -> bool {
