@@ -55,6 +55,7 @@ const SETTINGS: &[Setting] = &[
     Setting("options.point_budget", Options, OneOption, Follower),
     Setting("options.alert_rows", Options, OneOption, Follower),
     Setting("options.compact", Options, OneOption, AtOnce),
+    Setting("options.link_file", Options, OneOption, AtOnce),
     Setting("options.prove_limit_mib", Options, OneOption, Next(RestoreTest)),
     Setting("options.refresh", Options, OneOption, Next(RestoreTest)),
     Setting("options.refresh_mask", Options, OneOption, Next(RestoreTest)),

@@ -13,11 +13,15 @@ CREATE TABLE users (id int PRIMARY KEY, email text NOT NULL CHECK (email LIKE '%
 CREATE UNIQUE INDEX ON users (lower(email));
 CREATE TABLE memberships (organization_id int REFERENCES organizations, user_id int REFERENCES users, PRIMARY KEY (organization_id, user_id));
 CREATE TABLE dashboards (id int PRIMARY KEY, user_id int NOT NULL REFERENCES users, title text);
-CREATE TABLE widgets (id int PRIMARY KEY, dashboard_id int NOT NULL REFERENCES dashboards);
+CREATE TABLE widgets (id int PRIMARY KEY, board_id int NOT NULL REFERENCES dashboards);
 CREATE TABLE access_tokens (id text PRIMARY KEY, user_id int NOT NULL REFERENCES users);
 CREATE TABLE refresh_tokens (id text PRIMARY KEY, access_token_id text NOT NULL REFERENCES access_tokens);
 CREATE TABLE templates (id int PRIMARY KEY, organization_id int REFERENCES organizations, created_by int REFERENCES users, name text);
-CREATE TABLE audit_logs (id int PRIMARY KEY, organization_id int REFERENCES organizations, text text);
+CREATE TABLE audit_logs (id int PRIMARY KEY, organization_id int REFERENCES organizations, text text,
+    user_id int REFERENCES users, ip_address text);
+CREATE TABLE settings (organization_id int REFERENCES organizations, key text, value text, config jsonb NOT NULL DEFAULT '{}');
+CREATE TABLE support_grants (organization_id int NOT NULL REFERENCES organizations, user_id int NOT NULL REFERENCES users, role text);
+CREATE TABLE admin_comments (organization_id int NOT NULL REFERENCES organizations, body text);
 CREATE TABLE projects (id int PRIMARY KEY, organization_id int NOT NULL REFERENCES organizations, name text);
 CREATE TABLE old_projects (closed date) INHERITS (projects);
 CREATE TABLE tasks (id int PRIMARY KEY, project_id int NOT NULL, assignee_id int REFERENCES users, author_id int NOT NULL REFERENCES users);
@@ -35,7 +39,10 @@ INSERT INTO widgets VALUES (1, 1), (2, 2), (3, 3);
 INSERT INTO access_tokens VALUES ('secret-access', 1), ('zqx-access', 2);
 INSERT INTO refresh_tokens VALUES ('secret-refresh', 'secret-access'), ('zqx-refresh', 'zqx-access');
 INSERT INTO templates VALUES (1, NULL, 4, 'welcome'), (2, 1, 1, 'own'), (3, 2, 2, 'zqx'), (4, NULL, 2, 'zqx');
-INSERT INTO audit_logs VALUES (1, 1, 'own'), (2, NULL, 'zqx');
+INSERT INTO audit_logs VALUES (1, 1, 'own', 4, 'zqx'), (2, NULL, 'zqx', NULL, NULL);
+INSERT INTO settings VALUES (NULL, 'smtp_password', 'zqx', '{}'), (NULL, 'theme', 'dark', '{\"secret_key\": \"zqx\"}'),
+    (1, 'slack_token', 'secret-slack', '{}');
+INSERT INTO support_grants VALUES (1, 4, 'support'); INSERT INTO admin_comments VALUES (1, 'zqx');
 INSERT INTO projects VALUES (1, 1, 'web'), (2, 2, 'zqx');
 INSERT INTO old_projects VALUES (3, 1, 'old'), (4, 2, 'zqx');
 INSERT INTO tasks VALUES (1, 1, 2, 1), (2, 2, 1, 2), (3, 3, 3, 4), (4, 4, 2, 2);
@@ -70,6 +77,7 @@ fn a_copy_has_the_customers_people_and_nothing_of_others() {
     .assert_ok();
     let file = read("file.sql");
     assert!(!file.contains("zqx") && !file.contains("secret-"), "{file}");
+    assert!(file.contains("theme\tdark"), "{file}");
     assert!(!file.contains(&shop.sql("SELECT md5('a')::uuid")), "{file}");
     for (table, ids) in [
         ("users WHERE name <> 'removed'", "1 3"),
@@ -96,6 +104,7 @@ fn a_copy_has_the_customers_people_and_nothing_of_others() {
         "secret-totp",
         "secret-access",
         "secret-refresh",
+        "secret-slack",
     ] {
         assert!(
             restored.contains(secret) && read("kept.sql").contains(secret),

@@ -186,8 +186,10 @@ impl GeneratedSchema {
         self.sql += &format!("; {};", table.write_rows(&self.name, numbers));
         match table.style {
             LinkStyle::NullTenant => {
+                // A person without an account is not for everybody.
+                let truth = if name == "people" { 9 } else { SHARED };
                 self.sql += &format!(
-                    "INSERT INTO {name} SELECT n, {SHARED}, 'first', {} FROM generate_series(50, 51) n;",
+                    "INSERT INTO {name} SELECT n, {truth}, 'first', {} FROM generate_series(50, 51) n;",
                     table.spell_key("n")
                 );
             }

@@ -14,7 +14,14 @@ CREATE TABLE tasks (id int PRIMARY KEY, project_id int NOT NULL REFERENCES proje
 CREATE TABLE notes (id int PRIMARY KEY, task_id int NOT NULL REFERENCES tasks ON DELETE CASCADE);
 CREATE TABLE projects_tags (project_id int NOT NULL, tag text);
 CREATE TABLE invoices (id int PRIMARY KEY, account_id int NOT NULL REFERENCES accounts, project_id int REFERENCES projects);
+CREATE TABLE usages (id int PRIMARY KEY, account_id int NOT NULL REFERENCES accounts);
+CREATE TABLE scheduled_emails (id int PRIMARY KEY, account_id int NOT NULL REFERENCES accounts);
+CREATE TABLE users (id int PRIMARY KEY);
+CREATE TABLE memberships (account_id int REFERENCES accounts, user_id int REFERENCES users, PRIMARY KEY (account_id, user_id));
+CREATE TABLE audits (id int PRIMARY KEY, account_id int NOT NULL REFERENCES accounts); CREATE TABLE jobs (id int PRIMARY KEY);
 INSERT INTO accounts VALUES (1, 0), (2, 0);
+INSERT INTO usages VALUES (1, 1); INSERT INTO scheduled_emails VALUES (1, 1);
+INSERT INTO users VALUES (1); INSERT INTO memberships VALUES (1, 1);
 INSERT INTO api_tokens VALUES (1, 1, 'leaked');
 INSERT INTO projects VALUES (1, 1, 'Website'), (2, 2, 'Theirs');
 INSERT INTO tasks VALUES (1, 1), (2, 1), (3, 2), (4, 2), (5, 2);
@@ -30,12 +37,14 @@ async fn only_the_deletion_is_undone() {
         "UPDATE invoices SET project_id = NULL
         DELETE FROM tasks WHERE id = 1
         DELETE FROM tasks WHERE id = 2
-        DELETE FROM projects_tags WHERE project_id = 1; DELETE FROM projects WHERE id = 1
+        DELETE FROM projects_tags WHERE project_id = 1; DELETE FROM projects WHERE id = 1; INSERT INTO audits VALUES (1, 1); INSERT INTO jobs VALUES (1)
         DELETE FROM tasks WHERE id = 3",
     );
     teams.commit(
         "DELETE FROM api_tokens
-        INSERT INTO payments VALUES (1, 1); UPDATE accounts SET balance = 5
+        DELETE FROM memberships
+        DELETE FROM scheduled_emails
+        DELETE FROM usages; INSERT INTO payments VALUES (1, 1); UPDATE accounts SET balance = 5
         INSERT INTO projects VALUES (3, 1, 'Website')
         ALTER TABLE tasks ADD priority int NOT NULL DEFAULT 3",
     );
@@ -69,16 +78,17 @@ async fn only_the_deletion_is_undone() {
     let undone = teams.undo(options);
     for words in [
         "the period begins at",
-        "keeps the writes of 4 other transactions",
+        "keeps the writes of 6 other transactions",
     ] {
         assert_ends(&undone, 0, words);
     }
     let state = "SELECT (SELECT string_agg(name, ' ' ORDER BY id) FROM projects), (SELECT sum(id * priority) FROM tasks),
         (SELECT count(*) FROM notes), (SELECT count(*) FROM projects_tags), (SELECT project_id FROM invoices),
-        (SELECT count(*) FROM api_tokens), (SELECT count(*) FROM payments), (SELECT sum(balance) FROM accounts)";
+        (SELECT count(*) FROM api_tokens), (SELECT count(*) FROM payments), (SELECT sum(balance) FROM accounts),
+        (SELECT count(*) FROM audits), EXISTS (SELECT FROM usages UNION SELECT FROM scheduled_emails UNION SELECT FROM memberships)";
     assert_eq!(
         shop.sql(state),
-        "Website Theirs New website|36|20|2|1|0|1|10"
+        "Website Theirs New website|36|20|2|1|0|1|10|1|f"
     );
     assert_ends(&teams.undo(options), 0, "nothing to undo");
 }

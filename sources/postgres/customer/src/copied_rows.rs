@@ -14,7 +14,10 @@ use crate::fates::{CopyReason, Fates, RowFate};
 use crate::link_map::{Link, LinkId, LinkMap, LinkParent, TableId};
 use crate::owners::{Owner, OwnerGraph, RowFacts};
 use crate::tables::TableScope;
-use crate::vocabulary::is_personal_column;
+use crate::vocabulary::{
+    has_secret_entry, is_label_column, is_log_table, is_personal_column, is_secret_column,
+    is_trace_column,
+};
 
 /// How a copy treats values.
 #[derive(Debug)]
@@ -197,6 +200,10 @@ impl CustomerRows {
             links().any(|link| has_column(&link))
                 || map.list_all_links().any(|(_, link)| matches!(&link.parent, LinkParent::Target(target) if role.targets.contains(target) && is_in_target(target)))
         };
+        let own = &map.tables.all[table];
+        let is_trace = fate.names_stranger
+            && is_log_table(&own.name.name)
+            && is_trace_column(&own.columns[column].name);
         let keeps_logins = self.options.keeps_logins;
         match (role.secrets.contains(&column), is_joined) {
             _ if fate.cuts.iter().any(|link| is_cut(&map.links[*link])) => Blank::Null,
@@ -204,9 +211,42 @@ impl CustomerRows {
             (true, true) if !keeps_logins => Blank::Scrambled,
             (_, true) => Blank::Keep,
             (true, false) if !(keeps_logins && fate.has_own_secrets) => Blank::Unusable,
-            (_, false) if is_placeholder => Blank::Harmless,
+            (_, false) if is_placeholder || is_trace => Blank::Harmless,
             (_, false) => Blank::Keep,
         }
+    }
+
+    /// Lists the columns in which a row has a secret that the copy must lack, although other rows have none there.
+    fn find_hidden_secrets(
+        &self,
+        binding: &TableBinding,
+        row: &RowValues<'_>,
+        fate: &RowFate,
+    ) -> Vec<usize> {
+        let containers = &self.map().roles[binding.table].containers;
+        if containers.is_empty() || self.options.keeps_logins && fate.has_own_secrets {
+            return Vec::new();
+        }
+        let own = &self.map().tables.all[binding.table];
+        let passes = |column: usize, test: fn(&str) -> bool| {
+            binding
+                .read_value(row, column)
+                .is_some_and(|(value, _)| test(&String::from_utf8_lossy(value)))
+        };
+        let is_labelled = || {
+            let mut columns = own.list_column_names().enumerate();
+            columns.any(|(column, name)| {
+                is_label_column(name)
+                    && passes(column, |label| {
+                        !label.contains(' ') && is_secret_column(label)
+                    })
+            })
+        };
+        let has_secret = |column: &usize| {
+            passes(*column, has_secret_entry)
+                || own.columns[*column].name.ends_with("value") && is_labelled()
+        };
+        containers.iter().copied().filter(has_secret).collect()
     }
 
     /// Returns `None` if the rows with a fate stay as they are. Also returns the columns that cannot be blanked.
@@ -215,16 +255,19 @@ impl CustomerRows {
         table: TableId,
         layout: &'a Layout,
         fate: &RowFate,
+        hidden: &[usize],
     ) -> Option<(TableMask, Vec<&'a str>)> {
-        let is_plain = fate.reason != CopyReason::Placeholder && fate.cuts.is_empty();
+        let is_plain = fate.reason != CopyReason::Placeholder
+            && fate.cuts.is_empty()
+            && !fate.names_stranger
+            && hidden.is_empty();
         if is_plain && self.map().roles[table].secrets.is_empty() {
             return None;
         }
         let own = &self.map().tables.all[table];
-        let choose = |name: &str| {
-            own.find_column(name).map_or(Blank::Harmless, |column| {
-                self.choose_blank(table, fate, column)
-            })
+        let choose = |name: &str| match own.find_column(name) {
+            Some(column) if !hidden.contains(&column) => self.choose_blank(table, fate, column),
+            _ => Blank::Harmless,
         };
         Some(self.options.blanks.make_mask(layout, choose))
     }
@@ -232,10 +275,23 @@ impl CustomerRows {
     fn describe_blanks(&mut self, table: TableId, fate: &RowFate) {
         let map = Arc::clone(self.map());
         let own = &map.tables.all[table];
+        if fate.reason != CopyReason::Placeholder
+            && !(self.options.keeps_logins && fate.has_own_secrets)
+        {
+            let containers = map.roles[table].containers.iter();
+            self.blanked.extend(containers.map(|column| {
+                format!(
+                    "{}.{} where it has any",
+                    own.show(),
+                    printable(&own.columns[*column].name)
+                )
+            }));
+        }
         let layout = map
             .list_layouts()
             .find(|layout| map.find_table(layout) == Some(table));
-        let Some((_, unblanked)) = layout.and_then(|layout| self.make_mask(table, layout, fate))
+        let Some((_, unblanked)) =
+            layout.and_then(|layout| self.make_mask(table, layout, fate, &[]))
         else {
             return;
         };
@@ -267,7 +323,8 @@ impl CustomerRows {
         let mut rows = 0;
         for row in rows_of(&block.bytes, layout.columns.len()) {
             let row = row?;
-            let facts = self.graph.find_facts(&mut binding, &RowValues::of(row));
+            let values = RowValues::of(row);
+            let facts = self.graph.find_facts(&mut binding, &values);
             let Some(fate) = facts
                 .and_then(|facts| self.fates.get(&facts))
                 .or(whole.as_ref())
@@ -275,8 +332,8 @@ impl CustomerRows {
                 continue;
             };
             match masks
-                .entry(fate)
-                .or_insert_with(|| self.make_mask(table, layout, fate))
+                .entry((fate, self.find_hidden_secrets(&binding, &values, fate)))
+                .or_insert_with_key(|(fate, hidden)| self.make_mask(table, layout, fate, hidden))
             {
                 Some((mask, _)) => mask.append([Ok(row)], &mut bytes)?,
                 None => bytes.extend_from_slice(row),

@@ -37,6 +37,8 @@ pub(crate) struct RowFate {
     pub(crate) reason: CopyReason,
     /// Whether its secrets are those of this customer alone.
     pub(crate) has_own_secrets: bool,
+    /// Whether it refers to a person who is not the customer's.
+    pub(crate) names_stranger: bool,
     /// The links that become null, because they lead to strangers.
     pub(crate) cuts: SmallVec<LinkId, 2>,
     /// For a placeholder, the targets by which the copy refers to it.
@@ -53,6 +55,7 @@ impl RowFate {
         Self {
             reason,
             has_own_secrets: false,
+            names_stranger: false,
             cuts: SmallVec::new(),
             targets: SmallVec::new(),
         }
@@ -299,6 +302,7 @@ impl<'a> Judge<'a> {
     fn is_stranger(&mut self, row: &RowFacts) -> bool {
         match self.graph.judge_facts(row) {
             _ if self.map.tables.all[row.table].scope == TableScope::Whole => false,
+            _ if self.map.is_internal(row.table) => true,
             Owner::Customer => false,
             Owner::Another | Owner::Disputed => true,
             Owner::Nobody => self.find_holder(row, 0) == Holder::Stranger,
@@ -375,6 +379,9 @@ impl<'a> Judge<'a> {
         }
         let mut strangers = Vec::new();
         while let Some((row, least)) = pending.pop() {
+            if self.map.is_internal(row.table) {
+                continue;
+            }
             let is_open =
                 least != Some(CopyReason::Own) && self.graph.judge_facts(row) == Owner::Nobody;
             let found = if is_open { self.find_reason(row) } else { None };
@@ -389,7 +396,7 @@ impl<'a> Judge<'a> {
             {
                 continue;
             }
-            let mut cuts = SmallVec::new();
+            let (mut cuts, mut names_stranger) = (SmallVec::new(), false);
             for (link, key) in &row.references {
                 let target = &self.map.targets[self.graph.key(*key).target];
                 if !target.is_unique
@@ -400,7 +407,9 @@ impl<'a> Judge<'a> {
                 }
                 for parent in self.find_rows(*key) {
                     let own = &self.map.links[*link];
-                    if !self.is_stranger(parent) {
+                    let is_stranger = self.is_stranger(parent);
+                    names_stranger |= is_stranger && self.map.has_logins(parent.table);
+                    if !is_stranger {
                         let is_new = !self.fates.rows.contains_key(parent)
                             && self.graph.judge_facts(parent) == Owner::Nobody;
                         pending.extend(is_new.then_some((parent, Some(CopyReason::Needed))));
@@ -421,6 +430,7 @@ impl<'a> Judge<'a> {
             };
             let fate = RowFate {
                 has_own_secrets,
+                names_stranger,
                 cuts,
                 ..RowFate::new(reason)
             };

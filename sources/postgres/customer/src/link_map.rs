@@ -139,6 +139,8 @@ pub(crate) struct TableRole {
     pub(crate) has_global_rows: bool,
     /// The columns with passwords, tokens and second factors, and those that refer to them.
     pub(crate) secrets: BTreeSet<usize>,
+    /// The columns that have secrets in some rows, such as `settings.value`.
+    pub(crate) containers: Vec<usize>,
 }
 
 /// How the tables of a database refer to each other, and to one customer.

@@ -14,7 +14,7 @@ use crate::binding::{RowValues, TableBinding};
 use crate::key_form::KeyForm;
 use crate::link_map::{LinkId, LinkMap, RowKey, TableId};
 use crate::owners::OwnerGraph;
-use crate::vocabulary::{is_deletion_mark, is_log_table, rank_title};
+use crate::vocabulary::{is_deletion_mark, is_queue_table, is_record_table, rank_title};
 
 /// The longest pause between two transactions of one click.
 const CLICK_PAUSE: Millis = Millis(10_000);
@@ -222,27 +222,21 @@ impl LossSearch {
         trees
     }
 
-    /// Whether some rows were a login, or have made room for others.
+    /// Whether some rows let somebody in, were used up, or have made room for others.
     fn is_edit(&self, tree: &[&DeletedRow]) -> bool {
         let map = &self.map;
         let DeletedRow { commit, table, .. } = *tree[0];
+        let name = |table: TableId| map.tables.all[table].name.name.as_str();
         let mut inserted = self
             .inserted
             .range((commit, 0)..=(commit, TableId::MAX))
             .map(|(_, table)| *table);
-        let is_detail = || {
-            let has_children = map
-                .list_all_links()
-                .any(|(_, link)| map.find_parent(link) == Some(table));
-            !has_children
-                && map
-                    .list_links(table)
-                    .all(|(_, link)| map.find_parent(link) != Some(map.root_table()))
-        };
-        let is_replaced = |other: TableId| {
-            other == table || !is_log_table(&map.tables.all[other].name.name) && is_detail()
-        };
-        map.has_credentials(table) || tree.len() == 1 && inserted.any(is_replaced)
+        let is_replaced = |other: TableId| other == table || !is_record_table(name(other));
+        map.has_credentials(table)
+            || is_queue_table(name(table))
+            || tree.len() == 1
+                && (inserted.any(is_replaced)
+                    || map.list_links(table).any(|(_, link)| link.is_membership))
     }
 
     fn describe(

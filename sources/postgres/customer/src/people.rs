@@ -45,6 +45,15 @@ impl LinkMap {
         words::is_credential_table(&own.name.name, own.list_column_names())
     }
 
+    /// Whether the operator's staff keeps a table about its customers. A copy has it only by name.
+    #[must_use]
+    pub fn is_internal(&self, table: TableId) -> bool {
+        let own = &self.tables.all[table];
+        own.scope != TableScope::Whole
+            && !self.is_root(table)
+            && words::is_internal_table(&own.name.name)
+    }
+
     fn has_column(&self, link: &Link, test: fn(&str) -> bool) -> bool {
         let columns = &self.tables.all[link.table].columns;
         link.columns
@@ -120,6 +129,16 @@ impl LinkMap {
 
     fn spread_personal_data(&mut self) {
         loop {
+            // A backup code is of its device's user, whatever the column is called.
+            for id in 0..self.links.len() {
+                let link = &self.links[id];
+                let is_of_data =
+                    |parent: TableId| self.roles[parent].kind == TableKind::PersonalData;
+                let is_part = link.origin == LinkOrigin::ForeignKey
+                    && self.is_required(link)
+                    && self.find_parent(link).is_some_and(is_of_data);
+                self.links[id].is_personal |= is_part;
+            }
             let is_next = |link: &&Link| {
                 let role = &self.roles[link.table];
                 role.kind == TableKind::Things
@@ -197,6 +216,7 @@ impl LinkMap {
             || own.name.name.starts_with('_') && own.columns.len() == 2;
         names_member
             && !is_invitation
+            && !words::is_visit_table(&own.name.name)
             && (words::is_membership_table(&own.name.name) || is_below_customer && is_grant)
     }
 
@@ -218,7 +238,17 @@ impl LinkMap {
                 let is_value = has_credentials && words::is_credential_value(name) && !is_plain_id;
                 !is_linked && form.may_hold_secret() && (is_named || is_value)
             };
-            self.roles[table].secrets = (0..own.columns.len()).filter(is_secret).collect();
+            let is_container = |column: &usize| {
+                let form = own.columns[*column].form;
+                words::is_container_column(&own.name.name, &own.columns[*column].name)
+                    && form.may_hold_secret()
+                    && !form.is_number()
+            };
+            let columns = || 0..own.columns.len();
+            (self.roles[table].secrets, self.roles[table].containers) = (
+                columns().filter(is_secret).collect(),
+                columns().filter(is_container).collect(),
+            );
         }
         let mut referring = Vec::new();
         for (_, link) in self.list_all_links() {

@@ -29,6 +29,19 @@ const CONTENTS: &str =
 /// Tables that record what happened.
 const LOGS: &str = "action activity analytic audit change delivery event history job journal log logentry \
     notification outbox revision version visit";
+/// Tables that keep a copy of deleted rows.
+const ARCHIVES: &str = "archive archived deleted deletion tombstone trash";
+/// Tables whose rows are there to be used up.
+const QUEUES: &str = "basket cart invitation invite outbox queue queued";
+/// What waits in a table such as `scheduled_emails`.
+const ERRANDS: &str = "email job mail message notification reminder";
+/// The words of tables that the operator's staff keeps about customers.
+const OPERATORS: &str = "admin backoffice";
+/// The words of tables that let the operator's staff in.
+const VISITS: &str = "impersonation support sudo";
+/// Columns that may have any settings, or a whole row.
+const CONTAINERS: &str =
+    "change config configuration object option preference property setting value";
 /// Other tables whose rows without a customer are somebody's, and not everybody's.
 const PRIVATE: &str = "attachment blob cart charge email export feedback file import invitation invite invoice \
     lead message order payment request signup subscription ticket transaction upload";
@@ -41,11 +54,13 @@ const CREDENTIALS: &str = "apikey authenticator credential mfa otp passkey passw
 /// The columns that have the secret in such a table.
 const CREDENTIAL_VALUES: &str = "code codes data digest hash id key payload sid value";
 const SECRETS: &str =
-    "apikey credential jwt otp passcode passphrase passwd password pwd salt secret token totp";
+    "apikey credential dsn jwt otp passcode passphrase passwd password pwd salt secret token totp";
 const SECRET_KEYS: &str =
-    "access activation api auth encryption hashed mfa private reset session signing";
+    "access activation api auth encryption hashed license mfa ping private reset session signing";
 const SECRET_CODES: &str = "access activation auth authorization backup confirmation invitation invite login \
     recovery reset verification";
+/// Other whole names of secrets.
+const SECRET_NAMES: &str = "connectionstring databaseurl dbpass pass pin slackwebhookurl smtppass";
 /// The last words of columns that only describe a secret.
 const DESCRIPTIONS: &str = "address algorithm at count endpoint expires expiry format id kind label length limit \
     method name policy scope status symbol type uri url usage";
@@ -124,6 +139,35 @@ pub(crate) fn is_log_table(table: &str) -> bool {
     ends_with(table, LOGS) || table.ends_with("log")
 }
 
+/// Whether a new row of a table only tells of a deletion in its transaction.
+pub(crate) fn is_record_table(table: &str) -> bool {
+    is_log_table(table) || contains(table, ARCHIVES) || ends_with(table, ERRANDS)
+}
+
+pub(crate) fn is_queue_table(table: &str) -> bool {
+    contains(table, QUEUES)
+        || contains(table, "delayed pending scheduled") && ends_with(table, ERRANDS)
+}
+
+/// Whether a table has what the operator's staff writes about customers, such as `active_admin_comments`.
+pub(crate) fn is_internal_table(table: &str) -> bool {
+    contains(table, OPERATORS) && (is_log_table(table) || ends_with(table, "comment note"))
+        || is_visit_table(table) && ends_with(table, "access grant session")
+}
+
+pub(crate) fn is_visit_table(table: &str) -> bool {
+    contains(table, VISITS)
+}
+
+/// Whether a column of a log tells where somebody was.
+pub(crate) fn is_trace_column(column: &str) -> bool {
+    is_personal_column(column)
+        || has(
+            "remoteaddr remoteaddress remoteip useragent",
+            &split_words(column).concat(),
+        )
+}
+
 pub(crate) fn is_private_table(table: &str) -> bool {
     is_log_table(table) || ends_with(table, PRIVATE)
 }
@@ -145,7 +189,7 @@ pub(crate) fn is_credential_table<'a>(
     };
     contains(table, CREDENTIALS)
         || table.ends_with("token")
-        || is_secret_column(table)
+        || has_secret_word(table)
         || ends_with(table, "session") && columns.any(is_of_login)
 }
 
@@ -155,13 +199,52 @@ pub(crate) fn is_credential_value(column: &str) -> bool {
 }
 
 pub(crate) fn is_secret_column(column: &str) -> bool {
-    let words = split_words(column);
+    let whole = split_words(column).concat();
+    SECRET_NAMES.split(' ').any(|name| name == whole) || has_secret_word(column)
+}
+
+fn has_secret_word(name: &str) -> bool {
+    let words = split_words(name);
     let is_pair = |pair: &[String]| {
         has("key", &pair[1]) && has(SECRET_KEYS, &pair[0])
             || has("code", &pair[1]) && has(SECRET_CODES, &pair[0])
     };
-    !ends_with(column, DESCRIPTIONS)
+    !ends_with(name, DESCRIPTIONS)
         && (words.iter().any(|word| has(SECRETS, word)) || words.windows(2).any(is_pair))
+}
+
+/// Whether a column may have secrets in some rows. A translation only speaks of passwords.
+pub(crate) fn is_container_column(table: &str, column: &str) -> bool {
+    ends_with(column, CONTAINERS) && !contains(table, "i18n locale translation")
+}
+
+/// Whether a column says what the `value` of its row is.
+pub(crate) fn is_label_column(column: &str) -> bool {
+    ends_with(column, "key name var")
+}
+
+/// Whether JSON, YAML or a list of settings has a secret, or a URL has a password.
+pub(crate) fn has_secret_entry(text: &str) -> bool {
+    let is_in_name = |own: char| own.is_ascii_alphanumeric() || matches!(own, '_' | '-');
+    let has_secret_name = |before: &str| {
+        let before = before.trim_end_matches([':', '=', '"', '\\', ' ']);
+        before
+            .rsplit(|own| !is_in_name(own))
+            .next()
+            .is_some_and(is_secret_column)
+    };
+    let has_password = |address: &str| {
+        let authority = address
+            .split(['/', '"', ' ', '\n'])
+            .next()
+            .unwrap_or_default();
+        authority
+            .split_once('@')
+            .is_some_and(|(login, _)| login.contains(':'))
+    };
+    let mut entries = text.split_inclusive([':', '=']);
+    entries.any(|before| before.ends_with([':', '=']) && has_secret_name(before))
+        || text.split("://").skip(1).any(has_password)
 }
 
 /// Whether a column marks its row as deleted.
@@ -219,6 +302,25 @@ mod tests {
             "secretary",
         ] {
             assert!(!is_secret_column(column), "{column}");
+        }
+    }
+
+    #[test]
+    fn a_secret_is_found_inside_a_value() {
+        for text in [
+            r#"{"a": {"secret_key": "x"}}"#,
+            "id: 1\nencrypted_password: x",
+            "apiKey=x",
+            "postgres://app:x@db/shop",
+        ] {
+            assert!(has_secret_entry(text), "{text}");
+        }
+        for text in [
+            "Reset your password",
+            r#"{"token_type": "secret"}"#,
+            "https://shop.example:8/@ann",
+        ] {
+            assert!(!has_secret_entry(text), "{text}");
         }
     }
 

@@ -153,6 +153,9 @@ pub(crate) async fn narrow_to_customer(
     work = env
         .blocking(move || work.judge_pairs([before, after]))
         .await?;
+    if undo.part == UndoPart::Deletions {
+        work = env.blocking(move || work.spare_new_rows()).await?;
+    }
     let newest = whole.last().kept_until();
     if undo.scope.until < newest && Box::pin(has_later_changes(whole, map, undo)).await? {
         let overwrites = undo.on_conflict == OnConflict::Overwrite;
@@ -370,6 +373,25 @@ impl Narrowing {
             })?;
         }
         Ok(())
+    }
+
+    /// Lets the rows stay that a deleting transaction has inserted, such as an invoice, or its entry in a log.
+    fn spare_new_rows(mut self) -> Result<Self, Fault> {
+        for own in &mut self.tables {
+            // Without a key, a new row may be what an update has made of a deleted one.
+            if !own.table.columns.has_key() && own.table.difference.counts.deleted > 0 {
+                continue;
+            }
+            let mut new = BTreeSet::new();
+            own.pass_kept(&mut |_, pair| {
+                new.extend(
+                    (pair.row(Side::Before).is_none() && pair.group() == 0).then_some(pair.number),
+                );
+                Ok(())
+            })?;
+            own.kept = &own.kept - &new;
+        }
+        Ok(self)
     }
 
     /// Returns a graph that wants the present state of the kept rows.

@@ -193,6 +193,10 @@ fn describe_rows(rows: &CustomerRows) -> Vec<Finding> {
             (rows.counts[table].is_empty() && !map.has_path(table)).then(|| map.show_table(table))
         },
     ));
+    findings.extend(list(
+        "empty, because your staff keeps them (`--for TABLE` copies all rows)",
+        &|table| (map.is_internal(table) && map.has_path(table)).then(|| map.show_table(table)),
+    ));
     let filled = tables
         .iter()
         .filter(|table| !rows.counts[**table].is_empty());

@@ -23,7 +23,7 @@ struct SortedTransactions {
     needed: BTreeSet<u64>,
     /// Whether any of the latter rows may be the customer's.
     has_unjudged: bool,
-    /// The ids of those that deleted its rows as a part of a login, an edit or a deploy.
+    /// The ids of those whose deletions are no losses.
     edits: Vec<String>,
     /// The number of all that changed its rows, and stay.
     staying: u64,
@@ -70,7 +70,7 @@ impl SortedTransactions {
         let mut notes = Vec::new();
         if !self.edits.is_empty() {
             notes.push(format!(
-                "these transactions deleted rows as a part of a login, an edit or a deploy, and stay unless --transaction names them: {}",
+                "these transactions ended an access, used up or replaced rows, or were a deploy, and stay unless --transaction names them: {}",
                 list(self.edits.iter())
             ));
         }

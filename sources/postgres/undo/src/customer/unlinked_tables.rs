@@ -8,7 +8,7 @@ use holdfast_postgres_history::patterns::TablePatterns;
 use holdfast_postgres_history::transaction_test::TransactionTest;
 use holdfast_postgres_server::layout::WalPosition;
 use holdfast_types::changes::{ChangeFilter, RowCounts, TransactionSummary};
-use holdfast_types::undo::{Undo, UndoPlan};
+use holdfast_types::undo::{Undo, UndoPart, UndoPlan};
 use holdfast_types::{Fault, count_of};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,7 +58,13 @@ pub(super) async fn describe(
     {
         let put_back = parents.get(&table).copied().unwrap_or_default();
         let is_explained = |tally: &TableTally| {
-            tally.counts.weight() == tally.counts.deleted && tally.counts.deleted <= put_back
+            let counts = tally.counts;
+            let spared = if undo.part == UndoPart::Deletions {
+                counts.inserted
+            } else {
+                0
+            };
+            counts.weight() == counts.deleted + spared && counts.deleted <= put_back
         };
         let name = map.show_table(table);
         let doubt = map
