@@ -131,7 +131,12 @@ async fn build_request(
         Some(database) if table.is_empty() => vec![database],
         _ => Vec::new(),
     };
-    let switch = |is_on: bool| Vec::from_iter(is_on.then(|| true.to_string()));
+    let switch = |is_on: bool| {
+        is_on
+            .then(|| true.to_string())
+            .into_iter()
+            .collect::<Vec<_>>()
+    };
     let customer = tables
         .customer
         .wire(&context.env)

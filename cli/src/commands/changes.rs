@@ -89,8 +89,14 @@ async fn show(
         output.note(format!("note: {reach}"));
     }
     if let Some(v1::Deletion { since, until, .. }) = newest {
+        // A job may delete the rows' files some seconds later.
+        let end = if scope.until.is_empty() {
+            String::new()
+        } else {
+            format!(" --until {until}")
+        };
         output.note(format!(
-            "note: `holdfast undo` brings back all of this, or only the newest with --since {since} --until {until}"
+            "note: `holdfast undo` brings back all of this, or only the newest with --since {since}{end}"
         ));
         output.note("note: --kind all lists the customer's transactions");
         return Ok(Exit::Ok);

@@ -323,7 +323,8 @@ fn list_conflicts(plan: &v1::UndoPlan) -> String {
             describe_outcome(conflict).to_owned(),
         ]);
     }
-    let mut parts = Vec::from_iter((!table.is_empty()).then(|| table.to_string()));
+    let mut parts = Vec::new();
+    parts.extend((!table.is_empty()).then(|| table.to_string()));
     if let unlisted @ 1.. = count_unlisted_conflicts(plan) {
         parts.push(format!("{unlisted} more conflicts are not listed: --all-conflicts lists all, also after the undo"));
     }

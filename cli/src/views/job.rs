@@ -148,7 +148,11 @@ impl JobView {
         if is_undo(&self.job) {
             let state = &self.job.state;
             let rows = self.job.rows;
-            return format!("{} {state}: {rows} rows written", title(&self.job));
+            return format!(
+                "{} {state}: {} written",
+                title(&self.job),
+                holdfast_types::count_of(rows, "row")
+            );
         }
         if self.job.standby.is_some() || is_promotion(&self.job) {
             let line = format!("{} {}", title(&self.job), self.job.state);

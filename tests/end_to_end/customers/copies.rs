@@ -21,6 +21,8 @@ CREATE TABLE audit_logs (id int PRIMARY KEY, organization_id int REFERENCES orga
     user_id int REFERENCES users, ip_address text);
 CREATE TABLE settings (organization_id int REFERENCES organizations, key text, value text, config jsonb NOT NULL DEFAULT '{}');
 CREATE TABLE support_grants (organization_id int NOT NULL REFERENCES organizations, user_id int NOT NULL REFERENCES users, role text);
+CREATE TABLE comments (subject_type text, subject_id int, user_id int NOT NULL REFERENCES users, payload text);
+CREATE TABLE project_history (history_id int PRIMARY KEY, history_type text, project_id int NOT NULL);
 CREATE TABLE admin_comments (organization_id int NOT NULL REFERENCES organizations, body text);
 CREATE TABLE projects (id int PRIMARY KEY, organization_id int NOT NULL REFERENCES organizations, name text);
 CREATE TABLE old_projects (closed date) INHERITS (projects);
@@ -46,6 +48,8 @@ INSERT INTO support_grants VALUES (1, 4, 'support'); INSERT INTO admin_comments 
 INSERT INTO projects VALUES (1, 1, 'web'), (2, 2, 'zqx');
 INSERT INTO old_projects VALUES (3, 1, 'old'), (4, 2, 'zqx');
 INSERT INTO tasks VALUES (1, 1, 2, 1), (2, 2, 1, 2), (3, 3, 3, 4), (4, 4, 2, 2);
+INSERT INTO comments VALUES ('Project', 1, 1, '{\"Authorization\": \"secret-header\"}'), ('Project', 2, 2, 'zqx'), ('Project', 5, 1, 'zqx, deleted');
+INSERT INTO project_history VALUES (1, '+', 1), (2, '+', 2);
 INSERT INTO orders VALUES (1, 1, 2), (2, 2, 1)";
 
 fn list_ids(shop: &ShopServer, database: &str, table: &str) -> String {

@@ -91,4 +91,18 @@ async fn only_the_deletion_is_undone() {
         "Website Theirs New website|36|20|2|1|0|1|10|1|f"
     );
     assert_ends(&teams.undo(options), 0, "nothing to undo");
+
+    // The first deletion is over, and the second has come with a refund.
+    teams.commit("DELETE FROM projects WHERE id = 3; INSERT INTO audits VALUES (2, 1)
+        DELETE FROM tasks WHERE id = 1; INSERT INTO payments VALUES (2, 1); UPDATE accounts SET balance = 9 WHERE id = 1");
+    let listed = shop.types("holdfast changes ./c --for accounts=1");
+    assert!(listed.stdout.contains("New website"), "{listed:?}");
+    assert_ends(&teams.undo(options), 4, "public.payments would keep 1 row");
+    teams
+        .undo(&format!("{options} --exclude-table accounts"))
+        .assert_ok();
+    assert_eq!(
+        shop.sql(state),
+        "Website Theirs New website|36|20|2|1|0|2|14|2|f"
+    );
 }

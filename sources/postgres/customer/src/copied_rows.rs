@@ -16,7 +16,7 @@ use crate::owners::{Owner, OwnerGraph, RowFacts};
 use crate::tables::TableScope;
 use crate::vocabulary::{
     has_secret_entry, is_label_column, is_log_table, is_personal_column, is_secret_column,
-    is_trace_column,
+    is_trace_column, is_value_column,
 };
 
 /// How a copy treats values.
@@ -244,7 +244,7 @@ impl CustomerRows {
         };
         let has_secret = |column: &usize| {
             passes(*column, has_secret_entry)
-                || own.columns[*column].name.ends_with("value") && is_labelled()
+                || is_value_column(&own.columns[*column].name) && is_labelled()
         };
         containers.iter().copied().filter(has_secret).collect()
     }

@@ -91,7 +91,7 @@ pub(crate) struct Fates {
     /// The keys whose rows must be read before the fates are final.
     pub(crate) missing: BTreeSet<KeyId>,
     pub(crate) leads: BTreeMap<KeyId, Lead>,
-    /// The rows that stay out because their people also belong to other customers, by their links to those people.
+    /// The rows that stay out because they may be about their people's other customers, by their links to those people.
     pub(crate) common: BTreeMap<LinkId, u64>,
 }
 
@@ -321,6 +321,16 @@ impl<'a> Judge<'a> {
         })
     }
 
+    /// Whether a row is about something that is gone, and that may have been any customer's.
+    fn has_lost_subject(&mut self, row: &RowFacts) -> bool {
+        row.references.iter().any(|(link, key)| {
+            let mut values = self.graph.key(*key).list_values();
+            self.map.links[*link].decides()
+                && !values.all(|value| PLACEHOLDERS.contains(&value))
+                && self.find_rows(*key).is_empty()
+        })
+    }
+
     fn find_reason_of(&self, key: KeyId) -> Option<CopyReason> {
         let rows = self.by_key.get(&key).into_iter().flatten();
         rows.filter_map(|row| Some(self.fates.rows.get(*row)?.reason))
@@ -353,6 +363,7 @@ impl<'a> Judge<'a> {
         };
         match holder {
             Holder::Stranger => None,
+            _ if !is_person && !is_attached && self.has_lost_subject(row) => None,
             Holder::Member if !map.is_shared(row.table) || is_person => Some(CopyReason::Personal),
             Holder::CommonMember if is_person || is_only_one || is_attached => {
                 Some(CopyReason::Personal)

@@ -138,7 +138,10 @@ impl LinkMap {
         if self.list_links(table).any(is_covered) {
             return;
         }
-        let (columns, parent) = match (self.find_type_column(table, column), named) {
+        // The `history_id` beside a `history_type` is the row's own number.
+        let is_own_key = self.tables.all[table].key == [column];
+        let type_column = self.find_type_column(table, column).filter(|_| !is_own_key);
+        let (columns, parent) = match (type_column, named) {
             (Some(type_column), named) if named.as_ref().is_none_or(|(all, _)| all.len() == 1) => {
                 let types = TypeColumn {
                     column: type_column,

@@ -14,7 +14,7 @@ use crate::binding::{RowValues, TableBinding};
 use crate::key_form::KeyForm;
 use crate::link_map::{LinkId, LinkMap, RowKey, TableId};
 use crate::owners::OwnerGraph;
-use crate::vocabulary::{is_deletion_mark, is_queue_table, is_record_table, rank_title};
+use crate::vocabulary::{is_deletion_mark, is_queue_table, rank_title};
 
 /// The longest pause between two transactions of one click.
 const CLICK_PAUSE: Millis = Millis(10_000);
@@ -39,6 +39,8 @@ pub struct LossSearch {
     deleted: Vec<DeletedRow>,
     /// The commits and tables of the insertions.
     inserted: BTreeSet<(u64, TableId)>,
+    /// The last commit that has inserted each key, or has taken back its row's mark.
+    returned: HashMap<RowKey, u64>,
     /// The references that updates have set to null, each with its commit.
     detached: Vec<(u64, RowKey)>,
 }
@@ -71,6 +73,7 @@ impl LossSearch {
             columns: columns.collect(),
             deleted: Vec::new(),
             inserted: BTreeSet::new(),
+            returned: HashMap::new(),
             detached: Vec::new(),
         }
     }
@@ -90,19 +93,25 @@ impl LossSearch {
             return;
         }
         let table = binding.table;
+        let (marks, title) = &self.columns[table];
+        let [was_marked, is_marked] = [old, new].map(|row| {
+            let mut values = marks
+                .iter()
+                .filter_map(|column| binding.read_value(row?, *column));
+            values.any(|(value, _)| value.iter().any(|byte| *byte != 0))
+        });
+        if let Some(new) = new.filter(|_| !is_marked && (old.is_none() || was_marked)) {
+            for key in binding.list_keys(new) {
+                let last = self.returned.entry(key).or_default();
+                *last = commit.max(*last);
+            }
+        }
         let Some(old) = old else {
             self.inserted.insert((commit, table));
             return;
         };
         let references = binding.list_references(old, true);
-        let (marks, title) = &self.columns[table];
-        let is_marked = |row: &RowValues<'_>| {
-            let mut values = marks
-                .iter()
-                .filter_map(|column| binding.read_value(row, *column));
-            values.any(|(value, _)| value.iter().any(|byte| *byte != 0))
-        };
-        if let Some(new) = new.filter(|new| is_marked(old) || !is_marked(new)) {
+        if let Some(new) = new.filter(|_| was_marked || !is_marked) {
             let kept = binding.list_references(new, true);
             let lost = references
                 .into_iter()
@@ -142,7 +151,7 @@ impl LossSearch {
         let find_time = |commit: &u64| times.get(commit).copied().unwrap_or_default();
         self.deleted.sort_by_key(|row| row.commit);
         let mut losses = Losses::default();
-        let mut lost_keys = BTreeSet::new();
+        let (mut lost_keys, mut undone) = (BTreeSet::new(), BTreeSet::new());
         for click in self.deleted.chunk_by(|earlier, later| {
             find_time(&later.commit).since(find_time(&earlier.commit)) <= CLICK_PAUSE
         }) {
@@ -150,6 +159,8 @@ impl LossSearch {
             for tree in self.split_trees(click) {
                 if self.is_edit(&tree) {
                     losses.edits.extend(tree.iter().map(|row| row.commit));
+                } else if self.is_back(&tree) {
+                    undone.extend(tree.iter().map(|row| row.commit));
                 } else {
                     losses.commits.extend(tree.iter().map(|row| row.commit));
                     lost_keys.extend(tree.iter().flat_map(|row| &row.keys));
@@ -175,6 +186,10 @@ impl LossSearch {
             .iter()
             .filter(|(_, key)| lost_keys.contains(key));
         losses.commits.extend(detached.map(|(commit, _)| commit));
+        // A repeated undo then finds that it has nothing to do.
+        if losses.commits.is_empty() {
+            losses.commits = undone;
+        }
         losses.edits = &losses.edits - &losses.commits;
         losses
     }
@@ -222,18 +237,27 @@ impl LossSearch {
         trees
     }
 
+    /// Whether some rows have come back since. Those without children come back with their parents.
+    fn is_back(&self, tree: &[&DeletedRow]) -> bool {
+        let has_returned = |row: &&DeletedRow| {
+            row.keys
+                .iter()
+                .all(|key| self.returned.get(key) > Some(&row.commit))
+        };
+        !tree[0].keys.is_empty() && tree.iter().all(has_returned)
+    }
+
     /// Whether some rows let somebody in, were used up, or have made room for others.
     fn is_edit(&self, tree: &[&DeletedRow]) -> bool {
         let map = &self.map;
         let DeletedRow { commit, table, .. } = *tree[0];
-        let name = |table: TableId| map.tables.all[table].name.name.as_str();
         let mut inserted = self
             .inserted
             .range((commit, 0)..=(commit, TableId::MAX))
             .map(|(_, table)| *table);
-        let is_replaced = |other: TableId| other == table || !is_record_table(name(other));
+        let is_replaced = |other: TableId| other == table || !map.has_records(other);
         map.has_credentials(table)
-            || is_queue_table(name(table))
+            || is_queue_table(&map.tables.all[table].name.name)
             || tree.len() == 1
                 && (inserted.any(is_replaced)
                     || map.list_links(table).any(|(_, link)| link.is_membership))

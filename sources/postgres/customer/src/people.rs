@@ -54,6 +54,12 @@ impl LinkMap {
             && words::is_internal_table(&own.name.name)
     }
 
+    /// Whether the new rows of a table only record what has happened.
+    #[must_use]
+    pub fn has_records(&self, table: TableId) -> bool {
+        words::is_record_table(&self.tables.all[table].name.name)
+    }
+
     fn has_column(&self, link: &Link, test: fn(&str) -> bool) -> bool {
         let columns = &self.tables.all[link.table].columns;
         link.columns

@@ -21,7 +21,7 @@ impl LinkMap {
             .partition(|id| self.is_pointer(&self.links[*id]));
         self.find_paths(&usable);
         self.find_always_owned(&usable);
-        let usable = BTreeSet::from_iter(usable);
+        let usable: BTreeSet<LinkId> = usable.into_iter().collect();
         for id in &usable {
             self.links[*id].rank = self.choose_rank(&self.links[*id], &usable);
         }

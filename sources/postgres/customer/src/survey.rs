@@ -50,7 +50,7 @@ struct Question {
 }
 
 /// What the values say about a column, or about one of its types.
-enum Verdict {
+enum LinkEvidence {
     Parent(TargetId),
     NoLink,
     Doubt(DoubtReason, Vec<TargetId>),
@@ -268,7 +268,7 @@ struct Trial<'a, 'b> {
 
 impl Trial<'_, '_> {
     fn settle(&mut self, map: &mut LinkMap, table: TableId, question: &Question) {
-        let verdict = match question.link.map(|id| &mut map.links[id].parent) {
+        let evidence = match question.link.map(|id| &mut map.links[id].parent) {
             Some(LinkParent::ByType(types)) if self.names_tables(table, question, types) => {
                 return self.explain_types(table, question, types);
             }
@@ -277,8 +277,8 @@ impl Trial<'_, '_> {
         map.roles[table]
             .links
             .retain(|id| Some(*id) != question.link);
-        match verdict {
-            Verdict::Parent(target) => {
+        match evidence {
+            LinkEvidence::Parent(target) => {
                 map.add_link(
                     table,
                     vec![question.column],
@@ -286,12 +286,14 @@ impl Trial<'_, '_> {
                     LinkOrigin::Guess,
                 );
             }
-            Verdict::NoLink => {}
-            Verdict::Doubt(reason, candidates) => map.roles[table].doubts.push(DoubtedColumn {
-                column: question.column,
-                reason,
-                candidates,
-            }),
+            LinkEvidence::NoLink => {}
+            LinkEvidence::Doubt(reason, candidates) => {
+                map.roles[table].doubts.push(DoubtedColumn {
+                    column: question.column,
+                    reason,
+                    candidates,
+                })
+            }
         }
     }
 
@@ -352,10 +354,10 @@ impl Trial<'_, '_> {
             .collect::<BTreeSet<_>>()
         {
             let class = self.name_class(table, types, value).clone();
-            let verdict = match (find_exact(&class), question.samples.get(value)) {
+            let evidence = match (find_exact(&class), question.samples.get(value)) {
                 _ if types.given.contains_key(value) || value.is_empty() => continue,
                 (Some(exact), sample) if rival.is_none() || sample.is_none() => {
-                    Verdict::Parent(exact)
+                    LinkEvidence::Parent(exact)
                 }
                 (_, None) => continue,
                 (exact, Some(sample)) => {
@@ -369,17 +371,19 @@ impl Trial<'_, '_> {
                     self.judge_sample(table, question, &named, sample)
                 }
             };
-            match verdict {
-                Verdict::Parent(target) => drop(types.given.insert(value.clone(), Some(target))),
-                Verdict::NoLink => drop(types.given.insert(value.clone(), None)),
-                Verdict::Doubt(_, candidates) => {
-                    drop(types.doubted.insert(value.clone(), candidates))
+            let parent = match evidence {
+                LinkEvidence::Parent(target) => Some(target),
+                LinkEvidence::NoLink => None,
+                LinkEvidence::Doubt(_, candidates) => {
+                    types.doubted.insert(value.clone(), candidates);
+                    continue;
                 }
-            }
+            };
+            types.given.insert(value.clone(), parent);
         }
     }
 
-    fn judge_column(&mut self, table: TableId, question: &Question) -> Verdict {
+    fn judge_column(&mut self, table: TableId, question: &Question) -> LinkEvidence {
         let map = &self.survey.map;
         let own = &map.tables.all[table];
         let name = &own.columns[question.column].name;
@@ -387,11 +391,13 @@ impl Trial<'_, '_> {
         let sample: Sample = question.samples.values().flatten().cloned().collect();
         if sample.is_empty() {
             return match question.named {
-                Some(named) => Verdict::Parent(named),
+                Some(named) => LinkEvidence::Parent(named),
                 None if self.survey.filled.contains(&table) || !has_reference_ending(name) => {
-                    Verdict::NoLink
+                    LinkEvidence::NoLink
                 }
-                None => Verdict::Doubt(DoubtReason::Unseen, self.suggest_parents(table, question)),
+                None => {
+                    LinkEvidence::Doubt(DoubtReason::Unseen, self.suggest_parents(table, question))
+                }
             };
         }
         // `organization_users` is no rival of `users`, because it refers to them.
@@ -501,7 +507,7 @@ impl Trial<'_, '_> {
         question: &Question,
         named: &[TargetId],
         sample: &Sample,
-    ) -> Verdict {
+    ) -> LinkEvidence {
         let is_random = sample.iter().all(|value| value.len() >= RANDOM_LENGTH);
         let mut unnamed = self.list_unnamed(table, question, is_random);
         unnamed.retain(|target| {
@@ -531,19 +537,21 @@ impl Trial<'_, '_> {
         };
         let guess = named.first().filter(|_| question.link.is_some());
         match (&list_best(&named)[..], &list_best(&unnamed)[..], guess) {
-            ([only], _, _) => Verdict::Parent(*only),
+            ([only], _, _) => LinkEvidence::Parent(*only),
             // Tables that share their random keys have one row in several parts.
-            ([first, ..], _, _) | ([], [first, ..], _) if is_random => Verdict::Parent(*first),
-            (several @ [_, ..], _, _) => Verdict::Doubt(DoubtReason::Ambiguous, several.to_vec()),
+            ([first, ..], _, _) | ([], [first, ..], _) if is_random => LinkEvidence::Parent(*first),
+            (several @ [_, ..], _, _) => {
+                LinkEvidence::Doubt(DoubtReason::Ambiguous, several.to_vec())
+            }
             ([], _, Some(fit)) => {
                 let reason = DoubtReason::Contradicted {
                     found: fit.found,
                     total: sample.len(),
                 };
-                Verdict::Doubt(reason, vec![fit.target])
+                LinkEvidence::Doubt(reason, vec![fit.target])
             }
-            ([], [], None) => Verdict::NoLink,
-            ([], some, None) => Verdict::Doubt(DoubtReason::Unnamed, some.to_vec()),
+            ([], [], None) => LinkEvidence::NoLink,
+            ([], some, None) => LinkEvidence::Doubt(DoubtReason::Unnamed, some.to_vec()),
         }
     }
 

@@ -41,7 +41,7 @@ const OPERATORS: &str = "admin backoffice";
 const VISITS: &str = "impersonation support sudo";
 /// Columns that may have any settings, or a whole row.
 const CONTAINERS: &str =
-    "change config configuration object option preference property setting value";
+    "change config configuration header object option payload preference property setting value";
 /// Other tables whose rows without a customer are somebody's, and not everybody's.
 const PRIVATE: &str = "attachment blob cart charge email export feedback file import invitation invite invoice \
     lead message order payment request signup subscription ticket transaction upload";
@@ -60,7 +60,8 @@ const SECRET_KEYS: &str =
 const SECRET_CODES: &str = "access activation auth authorization backup confirmation invitation invite login \
     recovery reset verification";
 /// Other whole names of secrets.
-const SECRET_NAMES: &str = "connectionstring databaseurl dbpass pass pin slackwebhookurl smtppass";
+const SECRET_NAMES: &str =
+    "authorization connectionstring databaseurl dbpass pass pin slackwebhookurl smtppass";
 /// The last words of columns that only describe a secret.
 const DESCRIPTIONS: &str = "address algorithm at count endpoint expires expiry format id kind label length limit \
     method name policy scope status symbol type uri url usage";
@@ -151,7 +152,12 @@ pub(crate) fn is_queue_table(table: &str) -> bool {
 
 /// Whether a table has what the operator's staff writes about customers, such as `active_admin_comments`.
 pub(crate) fn is_internal_table(table: &str) -> bool {
-    contains(table, OPERATORS) && (is_log_table(table) || ends_with(table, "comment note"))
+    let whole = split_words(table).concat();
+    let is_of_notes = ["adminnote", "staffnote", "supportnote"]
+        .iter()
+        .any(|noun| whole.trim_end_matches('s').ends_with(noun));
+    is_of_notes
+        || contains(table, OPERATORS) && (is_log_table(table) || ends_with(table, "comment note"))
         || is_visit_table(table) && ends_with(table, "access grant session")
 }
 
@@ -216,6 +222,11 @@ fn has_secret_word(name: &str) -> bool {
 /// Whether a column may have secrets in some rows. A translation only speaks of passwords.
 pub(crate) fn is_container_column(table: &str, column: &str) -> bool {
     ends_with(column, CONTAINERS) && !contains(table, "i18n locale translation")
+}
+
+/// Whether a column has the value of a setting, which another column names.
+pub(crate) fn is_value_column(column: &str) -> bool {
+    ends_with(column, "payload value")
 }
 
 /// Whether a column says what the `value` of its row is.

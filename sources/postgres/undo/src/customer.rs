@@ -43,6 +43,8 @@ struct Narrowing {
     doubts: LinkDoubts,
     /// The number of each table's rows that have changed their owner.
     moved: BTreeMap<TableId, u64>,
+    /// The number of each table's new rows that stay, although the updates beside them are set back.
+    spared: BTreeMap<TableId, u64>,
     /// Names a deleted row by the index of its table, and by its pair.
     missing: MissingParents<(usize, u64)>,
     /// The number of each table's rows that come back only as parents.
@@ -248,6 +250,7 @@ impl Narrowing {
             tables: bound,
             doubts: LinkDoubts::default(),
             moved: BTreeMap::new(),
+            spared: BTreeMap::new(),
             missing: MissingParents::default(),
             parents: BTreeMap::new(),
         }
@@ -377,6 +380,7 @@ impl Narrowing {
 
     /// Lets the rows stay that a deleting transaction has inserted, such as an invoice, or its entry in a log.
     fn spare_new_rows(mut self) -> Result<Self, Fault> {
+        let mut has_updates = false;
         for own in &mut self.tables {
             // Without a key, a new row may be what an update has made of a deleted one.
             if !own.table.columns.has_key() && own.table.difference.counts.deleted > 0 {
@@ -384,13 +388,20 @@ impl Narrowing {
             }
             let mut new = BTreeSet::new();
             own.pass_kept(&mut |_, pair| {
-                new.extend(
-                    (pair.row(Side::Before).is_none() && pair.group() == 0).then_some(pair.number),
-                );
+                match Side::BOTH.map(|side| pair.row(side)) {
+                    [None, _] if pair.group() == 0 => new.extend([pair.number]),
+                    [before, after] => has_updates |= before.and(after).is_some(),
+                }
                 Ok(())
             })?;
             own.kept = &own.kept - &new;
+            let table = own.binding.table();
+            if !new.is_empty() && !self.map.has_records(table) {
+                *self.spared.entry(table).or_default() += new.len() as u64;
+            }
         }
+        // A refund's row would stay, and its balance would not.
+        self.spared.retain(|_, _| has_updates);
         Ok(self)
     }
 
@@ -475,6 +486,15 @@ impl Narrowing {
         plan.notes.extend(self.parents.iter().map(|(table, rows)| {
             let table = map.show_table(*table);
             format!("the customer's rows, or their parents, need {} of {table}, which belong to no customer and come back too", count_of(rows, "row"))
+        }));
+        plan.shortfalls.extend(self.spared.iter().map(|(table, rows)| {
+            let table = map.show_table(*table);
+            let what = format!(
+                "{table} would keep {} that the deleting transactions inserted, while their updates are set back",
+                count_of(rows, "row")
+            );
+            let remedy = "keep an updated table as it is with --exclude-table, or undo them wholly with --transaction";
+            ShortfallKind::Rows.of(table, what, remedy)
         }));
         add_link_problems(plan, self.doubts.describe_unfollowed(map));
         add_link_problems(plan, self.doubts.describe_disputes(map, "not undone"));

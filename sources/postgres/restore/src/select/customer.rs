@@ -159,7 +159,7 @@ fn describe_rows(rows: &CustomerRows) -> Vec<Finding> {
             neighbours,
         ),
         (
-            "rows that are left out, because their people also belong to other customers (`--link TABLE.COLUMN=PARENT` adds them)",
+            "rows that are left out, because they may be about other customers of their people (`--link TABLE.COLUMN=PARENT` adds them)",
             common,
         ),
         (
