@@ -52,12 +52,13 @@ const META_SEED: u32 = 1;
 /// The hunt's seeds that a change must pass. They have no follower and no race.
 const HUNT_SEEDS: [u64; 2] = [2, 6];
 /// The scripts in `tests/hunt/closed/` that a change must pass. The long checks play all.
-const HUNT_SCRIPTS: [&str; 6] = [
+const HUNT_SCRIPTS: [&str; 7] = [
     "forms-of-values",
     "history-of-a-row-whose-table-had-no-key-in-an-older-chain",
     "points-of-scanned-tables",
     "rules-of-incrementals",
     "undo-beside-a-table-that-left-the-publication",
+    "undo-beside-a-new-unlogged-table",
     "undo-of-every-kind-of-write",
 ];
 

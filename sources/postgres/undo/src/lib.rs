@@ -75,10 +75,10 @@ mod table_names;
 mod transaction_set;
 mod triggers;
 mod undone_changes;
+mod unlogged_tables;
 mod unnamed_deletions;
 mod unnamed_deploys;
 mod unnamed_objects;
-mod unpublished_tables;
 mod writes;
 mod yielding;
 

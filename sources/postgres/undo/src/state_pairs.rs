@@ -30,7 +30,7 @@ use super::shortfalls::ShortfallKind;
 use super::table_names::SHARED_COUNTS;
 use super::transaction_set::{TableSteps, join_renamed};
 use super::undone_changes::{TableChanges, UndoneChanges, list, list_absent};
-use super::unpublished_tables::{enclose_period, list_unpublished};
+use super::unlogged_tables::{enclose_period, list_unlogged};
 use crate::planner::count_rules::{CountsBetweenStates, explains_difference};
 
 /// By how much whole states may widen a period at either end. A wider one would surprise who typed its minutes.
@@ -404,7 +404,7 @@ impl<'a> UndoneChanges<'a> {
             );
         }
         let positions = enclose_period(&self.history, since, until);
-        names.extend(Box::pin(list_unpublished(&self.history, &positions)).await?);
+        names.extend(Box::pin(list_unlogged(&self.history, &positions)).await?);
         let names = self.choose(names);
         let pairs = self
             .pair_exactly(histories, [since, until].map(Cut::Time), &names)

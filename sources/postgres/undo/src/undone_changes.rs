@@ -29,7 +29,7 @@ use super::shortfalls::ShortfallKind;
 use super::state_pairs::TablePair;
 use super::table_names::TableNames;
 use super::transaction_set::{ChosenTransactions, TableSteps};
-use super::unpublished_tables::list_unpublished;
+use super::unlogged_tables::list_unlogged;
 
 /// The number of tables that a message names.
 const MAX_NAMED: usize = 20;
@@ -269,12 +269,12 @@ impl<'a> UndoneChanges<'a> {
         let courses = windows.filter_map(|window| window.courses.as_deref());
         let [start, end] = [first, last].map(|own| WalPosition(own.commit.unwrap_or_default()));
         let commits = start..end.plus(1);
-        let unpublished = Box::pin(list_unpublished(&self.history, &commits)).await?;
+        let unseen = Box::pin(list_unlogged(&self.history, &commits)).await?;
         // A table that became unlogged after the transactions, or was published just before, has its changes
         // in the log.
         let unkept = courses
             .flat_map(Courses::list_unkept)
-            .chain(unpublished)
+            .chain(unseen)
             .filter(|name| !self.changed.contains(name));
         self.unlogged = unlogged
             .chain(unkept)

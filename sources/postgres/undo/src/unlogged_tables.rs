@@ -1,5 +1,5 @@
-//! Finds the tables of which a chain's publication has shown nothing for a while: new ones until they are published, and
-//! those that were taken out because they lost their key.
+//! Finds the tables of which the log has shown nothing for a while, although no layer says so: those that have become
+//! unlogged, and with a publication also new ones until they are published, and those that have lost their key.
 
 use holdfast_postgres_history::chains::{JoinedHistory, OwnWindow};
 use holdfast_postgres_layer::catalog::RelationStamp;
@@ -26,8 +26,8 @@ fn remove_if_published(tables: &mut BTreeMap<Oid, LaterTable>, table: Oid, then:
     }
 }
 
-/// Returns the tables that some commits may have changed while the publication lacked them.
-pub(crate) async fn list_unpublished(
+/// Returns the tables that some commits may have changed while the log lacked them.
+pub(crate) async fn list_unlogged(
     history: &JoinedHistory<'_>,
     commits: &Range<WalPosition>,
 ) -> Result<BTreeSet<QualifiedName>, Fault> {
@@ -35,6 +35,10 @@ pub(crate) async fn list_unpublished(
     for own in history.list_windows(commits) {
         let base = own.history.catalog(own.window.place);
         if !base.plugin().needs_publication() {
+            if let Some(segments) = &own.window.segments {
+                let around = describe_around(&own, segments).await?;
+                names.extend(around.iter().flat_map(list_without_log));
+            }
             continue;
         }
         let mut tables = match &own.window.segments {
@@ -80,17 +84,30 @@ fn list_tables_of_next_layer(own: &OwnWindow<'_>) -> BTreeMap<Oid, LaterTable> {
         .filter(|entry| entry.layout.handling.has_rows());
     stored
         .map(|entry| {
-            let (name, membership) = (entry.layout.qualified_name(), entry.standing.membership);
+            let name = entry.layout.qualified_name();
+            let membership = entry.standing.membership;
             (entry.layout.oid, LaterTable { name, membership })
         })
         .collect()
 }
 
-/// Lists the tables after a window's commits, except those that are published since a segment before them.
-async fn list_unpublished_in_log(
+fn list_without_log(description: &Description) -> impl Iterator<Item = QualifiedName> {
+    let relations = description.schema.relations.values();
+    relations
+        .filter(|relation| {
+            relation
+                .stamp
+                .as_ref()
+                .is_some_and(|stamp| !stamp.is_in_log())
+        })
+        .map(|relation| QualifiedName::new(&relation.schema, &relation.name))
+}
+
+/// Returns the descriptions from before and after a window's commits. One is empty if there is no such segment.
+async fn describe_around(
     own: &OwnWindow<'_>,
     segments: &[SegmentId],
-) -> Result<BTreeMap<Oid, LaterTable>, Fault> {
+) -> Result<[Description; 2], Fault> {
     let describe = async |place: usize| -> Result<Description, Fault> {
         let Some(segment) = segments.get(place) else {
             return Ok(Description::default());
@@ -106,6 +123,15 @@ async fn list_unpublished_in_log(
         Some(place) => describe(place).await?,
         None => Description::default(),
     };
+    Ok([before, after])
+}
+
+/// Lists the tables after a window's commits, except those that are published since a segment before them.
+async fn list_unpublished_in_log(
+    own: &OwnWindow<'_>,
+    segments: &[SegmentId],
+) -> Result<BTreeMap<Oid, LaterTable>, Fault> {
+    let [before, after] = describe_around(own, segments).await?;
     let mut tables = BTreeMap::new();
     for (table, relation) in &after.schema.relations {
         if let Some(stamp) = &relation.stamp {
