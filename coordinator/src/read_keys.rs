@@ -151,18 +151,36 @@ impl ReadKeys {
 
 /// Returns the keys that a caller without keys may try on a chain outside the collections of schedules: those
 /// of its source, if this cluster took the chain, and the caller has the right to them.
-pub(crate) fn list_lent_rings(
+fn list_lent_rings(
     core: &Core,
     collection: &Collection,
     full: &str,
 ) -> Result<Vec<KeyRing>, Fault> {
     let address = collection.to_string();
+    let is_scheduled = core.replica.read(|ledger| {
+        let source = ledger
+            .catalogue()
+            .newest(&address, full)
+            .map(|layer| &layer.source);
+        ledger.schedules().any(|schedule| {
+            Some(&schedule.template.source) == source && schedule.template.collection == address
+        })
+    });
+    if is_scheduled {
+        return Ok(Vec::new());
+    }
+    list_chain_rings(core, collection, full)
+}
+
+/// Like [`list_lent_rings`], in any collection. It is for work that shows the caller nothing of the chain.
+pub(crate) fn list_chain_rings(
+    core: &Core,
+    collection: &Collection,
+    full: &str,
+) -> Result<Vec<KeyRing>, Fault> {
     let source: Option<SourceName> = core.replica.read(|ledger| {
-        let source = &ledger.catalogue().newest(&address, full)?.source;
-        let is_scheduled = ledger.schedules().any(|schedule| {
-            schedule.template.source == *source && schedule.template.collection == address
-        });
-        (!is_scheduled).then(|| source.clone())
+        let newest = ledger.catalogue().newest(&collection.to_string(), full)?;
+        Some(newest.source.clone())
     });
     match source.filter(call::has_source_keys) {
         Some(source) => list_source_rings(core, &source),

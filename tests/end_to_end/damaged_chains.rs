@@ -33,4 +33,8 @@ fn the_changes_of_a_new_chain_are_listed_beside_a_damaged_one() {
     let listed = shop.types("holdfast changes ./c --since 2027-01-01 --kind delete");
     assert_ends(&listed, 0, "an older chain is not read");
     assert!(listed.stdout.contains("public.orders"), "{listed:?}");
+
+    let listed = shop.types("rm $(find c/incrementals -name MANIFEST | sort | head -n 1) && holdfast changes ./c --since 2027-01-01");
+    assert_ends(&listed, 0, "because a manifest is missing");
+    assert!(listed.stdout.contains("public.orders"), "{listed:?}");
 }

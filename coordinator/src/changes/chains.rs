@@ -270,7 +270,8 @@ impl<'a> ChainSearch<'a> {
         summary: &ChainSummary,
         (open, chain): &(OpenChain, Chain),
     ) -> Result<Vec<ChainMember>, Fault> {
-        let (core, request) = (self.core, self.request);
+        let core = self.core;
+        let request = self.request;
         let newest = &chain
             .last()
             .ok_or_else(|| Fault::not_found("it has no layer"))?
@@ -283,6 +284,12 @@ impl<'a> ChainSearch<'a> {
             return Err(Fault::unsupported(message).hint("restore it as of a time instead"));
         }
         self.has_opened = true;
+        if newest.end < summary.end && request.scope.since < summary.end.wall {
+            self.failures.push(Fault::corrupted(format!(
+                "the backups of chain {} after {}, because a manifest is missing or damaged",
+                summary.full, newest.end.wall
+            )));
+        }
         let mut members = Vec::new();
         for held in newest
             .members

@@ -1,7 +1,7 @@
 //! Routine changes to a protected database and its cluster raise no warning, and weaken nothing.
 
 use holdfast_postgres_testing::Options;
-use holdfast_tests::{ShopServer, TestDirectory, wait_until};
+use holdfast_tests::{ShopServer, TestDirectory, wait_explained, wait_until};
 
 use super::machine::Machine;
 use crate::notifications::receivers::Webhook;
@@ -21,6 +21,13 @@ fn other_backups_and_a_move_leave_the_newest_state_readable_and_encrypted() {
         let answer = machine.query_newest(COUNT);
         assert_eq!(answer.stdout.trim(), shop.sql(COUNT), "{answer:?}");
     };
+
+    let append = "holdfast backup shop INTO $C --append";
+    machine
+        .types(&format!(
+            "{append} && {append} && holdfast backups compact shop"
+        ))
+        .assert_ok();
 
     let address = shop.server.dsn("shop");
     machine
@@ -73,9 +80,11 @@ fn a_warning_ends_with_its_cause() {
 
     shop.sql("CREATE TABLE coupons (id int PRIMARY KEY)");
     machine.types("holdfast schedule run shop").assert_ok();
-    wait_until("a run of the schedule lacks the table", || {
-        let schedules = machine.types("holdfast schedule list").stdout;
-        schedules.contains("had a problem")
+    wait_explained("a run of the schedule lacks the table", || {
+        let state = machine
+            .types("holdfast schedule list; holdfast jobs list")
+            .stdout;
+        state.contains("had a problem").then_some(()).ok_or(state)
     });
     shop.sql("GRANT SELECT ON coupons TO backup");
     machine.wait_until_well();

@@ -13,7 +13,7 @@ use super::check_free;
 use crate::core::Core;
 use crate::encryption::{open_by_any, read_ring};
 use crate::location::Collection;
-use crate::read_keys::list_lent_rings;
+use crate::read_keys::list_chain_rings;
 use crate::submit::sources::identify;
 use crate::submit::{catch_up, earlier_job, execution_locality, part_size, propose, request_key};
 
@@ -117,7 +117,7 @@ async fn submit(
         .await?;
     let mut others = parsed.former;
     if parsed.keys.is_empty() {
-        others.extend(list_lent_rings(core, collection, &full)?);
+        others.extend(list_chain_rings(core, collection, &full)?);
     }
     let (open, _) = open_by_any(core, &store, &full, &parsed.keys, &others).await?;
     let chain = core.bounded(&what, open.store.load_chain(&full)).await?;
