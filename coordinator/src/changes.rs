@@ -76,7 +76,7 @@ pub(crate) async fn list_changes(
     let mut deletions = Vec::new();
     let mut has_kept_links = false;
     while let Some(mut members) = search.next_chains().await? {
-        if let Some(newest) = members.first().filter(|_| !has_kept_links) {
+        if !has_kept_links && let Some(newest) = members.first() {
             filter.customer.add_kept_links(&newest.kept_links);
             has_kept_links = true;
         }

@@ -70,11 +70,14 @@ async fn show(
     let is_plain = filter.kind.is_empty()
         && filter.column.is_empty()
         && filter.condition.is_none()
-        && filter.min_rows == 0;
-    let newest = list
-        .deletions
-        .first()
-        .filter(|_| is_plain && !arguments.largest && scope.transaction.is_empty());
+        && filter.min_rows == 0
+        && !arguments.largest
+        && scope.transaction.is_empty();
+    let newest = if is_plain {
+        list.deletions.first()
+    } else {
+        None
+    };
     output.result(&list, || match newest {
         Some(_) => deletions_text(&list.deletions),
         None => transactions_text(&list),

@@ -21,8 +21,9 @@ const MAX_NAME_BYTES: usize = 200;
 
 pub(super) async fn run(context: &Context, arguments: ExportArgs) -> Result<Exit, Fault> {
     let choice = (&arguments.state, &arguments.tables, arguments.keep_logins);
-    let Some(path) = arguments.output.as_deref().filter(|_| !arguments.dry_run) else {
-        return with_state(context, "EXPORT", choice, check).await;
+    let path = match &arguments.output {
+        Some(path) if !arguments.dry_run => &**path,
+        _ => return with_state(context, "EXPORT", choice, check).await,
     };
     let format = choose_format(&arguments, path)?;
     let tables = &arguments.tables.table;

@@ -174,6 +174,7 @@ fn version_2_is_read_and_written_as_ever() {
         ("comparisons", crate::comparisons::commands()),
         ("undos", crate::undos::commands()),
         ("customer", crate::undos::customer_commands()),
+        ("deletions", crate::undos::deletion_commands()),
         ("mask", mask_commands()),
         ("replacement", replacement_commands()),
         ("cutover", cutover_commands()),

@@ -85,6 +85,20 @@ fn the_keys_of_later_chains_are_forgotten_with_the_job() {
     assert_eq!(lengths, [0, 0]);
 }
 
+/// Returns the undo of one customer's deletions.
+pub(crate) fn deletion_commands() -> Vec<Command> {
+    let mut world = World::new();
+    world.done(Action::RaiseLevel { level: 6 });
+    let customer = Customer {
+        rows: vec!["shops=7".to_owned()],
+        links: Vec::new(),
+    };
+    let spec = make_undo(UndoPart::Deletions, customer);
+    assert!(world.submission(spec.clone()).is_new());
+    world.submit(spec);
+    world.log.into_iter().map(|(_, command)| command).collect()
+}
+
 /// Returns the undo of one customer.
 pub(crate) fn customer_commands() -> Vec<Command> {
     let mut world = World::new();

@@ -7,7 +7,7 @@ const SAAS: &str = "
 CREATE ROLE zqx_reporting; CREATE TYPE plan AS ENUM ('free', 'paid');
 CREATE TABLE addresses (id int PRIMARY KEY, street text NOT NULL);
 CREATE TABLE organizations (id int PRIMARY KEY, name varchar(20) NOT NULL UNIQUE, plan plan NOT NULL,
-    address_id int NOT NULL REFERENCES addresses, api_key uuid NOT NULL UNIQUE);
+    address_id int NOT NULL REFERENCES addresses, api_key uuid NOT NULL UNIQUE, admin_notes text DEFAULT 'zqx');
 CREATE TABLE users (id int PRIMARY KEY, email text NOT NULL CHECK (email LIKE '%@%'), name text NOT NULL, is_admin bool NOT NULL,
     password_hash text NOT NULL, totp_secret text, settings jsonb NOT NULL, current_organization_id int REFERENCES organizations);
 CREATE UNIQUE INDEX ON users (lower(email));
@@ -25,6 +25,9 @@ CREATE TABLE comments (subject_type text, subject_id int, user_id int NOT NULL R
 CREATE TABLE project_history (history_id int PRIMARY KEY, history_type text, project_id int NOT NULL);
 CREATE TABLE admin_comments (organization_id int NOT NULL REFERENCES organizations, body text);
 CREATE TABLE projects (id int PRIMARY KEY, organization_id int NOT NULL REFERENCES organizations, name text);
+CREATE TABLE notes (id int PRIMARY KEY, organization_id int NOT NULL REFERENCES organizations, author_id int REFERENCES users,
+    is_internal bool, visibility text, body text);
+CREATE TABLE attachments (id int PRIMARY KEY, note_id int NOT NULL REFERENCES notes, file text);
 CREATE TABLE old_projects (closed date) INHERITS (projects);
 CREATE TABLE tasks (id int PRIMARY KEY, project_id int NOT NULL, assignee_id int REFERENCES users, author_id int NOT NULL REFERENCES users);
 CREATE TABLE orders (id int PRIMARY KEY, organization_id int NOT NULL REFERENCES organizations, supplier int REFERENCES organizations,
@@ -49,6 +52,9 @@ INSERT INTO projects VALUES (1, 1, 'web'), (2, 2, 'zqx');
 INSERT INTO old_projects VALUES (3, 1, 'old'), (4, 2, 'zqx');
 INSERT INTO tasks VALUES (1, 1, 2, 1), (2, 2, 1, 2), (3, 3, 3, 4), (4, 4, 2, 2);
 INSERT INTO comments VALUES ('Project', 1, 1, '{\"Authorization\": \"secret-header\"}'), ('Project', 2, 2, 'zqx'), ('Project', 5, 1, 'zqx, deleted');
+INSERT INTO notes VALUES (1, 1, 1, true, NULL, 'among us'), (2, 1, 4, false, 'public', 'a reply'), (3, 1, 4, true, NULL, 'zqx'),
+    (4, 1, NULL, false, 'staff_only', 'zqx');
+INSERT INTO attachments VALUES (1, 1, 'ours'), (3, 3, 'zqx');
 INSERT INTO project_history VALUES (1, '+', 1), (2, '+', 2);
 INSERT INTO orders VALUES (1, 1, 2), (2, 2, 1)";
 
@@ -71,9 +77,16 @@ fn a_copy_has_the_customers_people_and_nothing_of_others() {
         "1 by dashboards.user_id",
         "1 by tasks.assignee_id",
         "public.users.totp_secret",
+        "public.settings.config",
+        "2 of public.notes",
+        "public.organizations.admin_notes",
     ] {
         assert_ends(&exported, 0, words);
     }
+    assert!(
+        !format!("{exported:?}").contains("users.settings"),
+        "{exported:?}"
+    );
     shop.types(
         "test ! -e acme.dump.roles.sql && createdb --maintenance-db $SERVER/shop file \
          && pg_restore -e -d $SERVER/file acme.dump && pg_dump $SERVER/file > file.sql",
@@ -87,6 +100,8 @@ fn a_copy_has_the_customers_people_and_nothing_of_others() {
         ("users WHERE name <> 'removed'", "1 3"),
         ("users WHERE name = 'removed' AND NOT is_admin", "4"),
         ("widgets", "1"),
+        ("notes", "1 2"),
+        ("attachments", "1"),
         ("templates", "1 2"),
         ("projects", "1 3"),
         ("tasks", "1 3"),
@@ -137,6 +152,19 @@ fn a_key_that_names_a_stranger_stops_the_copy() {
     let member =
         format!("test ! -e one.dump && {export} --link users.email=notes.author --dry-run");
     assert_ends(&shop.types(&member), 0, "nothing was written");
+}
+
+#[test]
+fn a_secret_that_cannot_be_replaced_stops_the_copy() {
+    let shop = ShopServer::new(
+        r#"CREATE TABLE shops (id int PRIMARY KEY, settings xml NOT NULL CHECK (settings IS DOCUMENT));
+        INSERT INTO shops (id, settings) VALUES (1, '<mail password="x"/>'), (2, '<mail/>')"#,
+    );
+    shop.types("holdfast backup $SERVER/shop INTO ./c")
+        .assert_ok();
+    let export = |id: u32| shop.types(&format!("holdfast export ./c --for shops={id} --dry-run"));
+    assert_ends(&export(1), 4, "public.shops.settings");
+    export(2).assert_ok();
 }
 
 #[test]

@@ -106,3 +106,59 @@ async fn only_the_deletion_is_undone() {
         "Website Theirs New website|36|20|2|1|0|2|14|2|f"
     );
 }
+
+const MEMBERS: &str = "
+CREATE ROLE app LOGIN CREATEDB; ALTER DATABASE shop OWNER TO app; GRANT ALL ON SCHEMA public TO app; SET ROLE app;
+CREATE TABLE accounts (id int PRIMARY KEY); CREATE TABLE users (id int PRIMARY KEY);
+CREATE TABLE memberships (id int PRIMARY KEY, account_id int NOT NULL REFERENCES accounts, user_id int NOT NULL REFERENCES users,
+    role text, deleted_at timestamptz);
+CREATE TABLE projects (id int PRIMARY KEY, account_id int NOT NULL REFERENCES accounts);
+CREATE TABLE project_members (id int PRIMARY KEY, project_id int NOT NULL REFERENCES projects ON DELETE CASCADE,
+    user_id int NOT NULL REFERENCES users);
+CREATE TABLE member_roles (id int PRIMARY KEY, member_id int NOT NULL REFERENCES project_members ON DELETE CASCADE);
+CREATE TABLE shifts (id int PRIMARY KEY, member_id int NOT NULL REFERENCES project_members ON DELETE CASCADE);
+INSERT INTO accounts VALUES (1); INSERT INTO users SELECT generate_series(1, 5);
+INSERT INTO memberships SELECT n, 1, n FROM generate_series(1, 4) n;
+INSERT INTO projects VALUES (1, 1), (2, 1), (3, 1);
+INSERT INTO project_members SELECT 10 * p + n, p, n FROM generate_series(1, 3) p, generate_series(1, 5) n;
+INSERT INTO member_roles SELECT id, id FROM project_members; INSERT INTO shifts VALUES (1, 32)";
+
+/// User 1 gets another role, 2 and 3 leave, 4 leaves and returns, and 5 is a guest.
+#[tokio::test]
+async fn a_project_comes_back_without_those_who_have_left() {
+    let teams = Teams::begin(MEMBERS).await;
+    let first = teams.commit("DELETE FROM projects WHERE id = 1");
+    let others = teams.commit("DELETE FROM projects");
+    teams.commit(
+        "UPDATE memberships SET role = 'admin' WHERE id = 1
+        DELETE FROM memberships WHERE id IN (2, 4)
+        UPDATE memberships SET deleted_at = now() WHERE id = 3
+        INSERT INTO memberships VALUES (9, 1, 4)",
+    );
+    let list_members = |project: u32| {
+        teams.shop.sql(&format!(
+            "SELECT string_agg(user_id::text, ' ' ORDER BY user_id), count(r) FROM project_members m
+            LEFT JOIN member_roles r ON member_id = m.id WHERE project_id = {project}"
+        ))
+    };
+
+    let undone = teams.undo(&format!("--for accounts=1 {first}"));
+    assert_ends(&undone, 0, "2 rows of public.project_members would give");
+    assert_eq!(list_members(1), "1 4 5|3");
+    teams
+        .undo(&format!("--for projects=2 {others}"))
+        .assert_ok();
+    assert_eq!(list_members(2), "1 4 5|3");
+
+    // A shift needs the membership of user 2.
+    let third = format!("--for projects=3 {others}");
+    assert_ends(
+        &teams.undo(&third),
+        4,
+        "other rows cannot come back without",
+    );
+    teams
+        .undo(&format!("{third} --accept rows:public.project_members"))
+        .assert_ok();
+    assert_eq!(list_members(3), "1 2 4 5|4");
+}

@@ -185,10 +185,8 @@ impl Execution<'_> {
         };
         let list = list_changes(self.api(), request).await?;
         let describe = |deletion: &v1::Deletion| {
-            let (row, others) = (
-                describe_deleted_row(deletion),
-                count_of(deletion.dependents, "other row"),
-            );
+            let row = describe_deleted_row(deletion);
+            let others = count_of(deletion.dependents, "other row");
             format!(
                 "deleted from {} at {}: {row}, with {others}",
                 deletion.table, deletion.time

@@ -14,10 +14,7 @@ use crate::fates::{CopyReason, Fates, RowFate};
 use crate::link_map::{Link, LinkId, LinkMap, LinkParent, TableId};
 use crate::owners::{Owner, OwnerGraph, RowFacts};
 use crate::tables::TableScope;
-use crate::vocabulary::{
-    has_secret_entry, is_label_column, is_log_table, is_personal_column, is_secret_column,
-    is_trace_column, is_value_column,
-};
+use crate::vocabulary::{is_log_table, is_personal_column, is_trace_column};
 
 /// How a copy treats values.
 #[derive(Debug)]
@@ -67,14 +64,26 @@ pub struct CustomerRows {
     /// One for each table.
     pub counts: Vec<TableCounts>,
     pub problems: Vec<LinkProblem>,
-    /// The columns in which placeholders cannot hide their values.
+    /// The columns whose secrets, or whose values of strangers, cannot be hidden.
     pub exposed: BTreeSet<String>,
     /// The columns whose secrets are replaced.
     pub blanked: BTreeSet<String>,
     /// The references to strangers that become null, such as `2 of tasks.assignee_id`.
     pub cuts: Vec<String>,
-    /// The rows that stay out: of no customer; of others, but with a reference to this one; of common people.
-    pub left_out: [Vec<String>; 3],
+    pub left_out: LeftOut,
+}
+
+/// What a copy lacks although it may seem to be the customer's, such as `2 of tasks`.
+#[derive(Debug)]
+pub struct LeftOut {
+    /// The rows of no customer.
+    pub ownerless: Vec<String>,
+    /// The rows of others that refer to this customer.
+    pub neighbours: Vec<String>,
+    /// The data of people who have other customers too.
+    pub common: Vec<String>,
+    /// The rows and columns with the staff's notes.
+    pub internal: Vec<String>,
 }
 
 impl CustomerRows {
@@ -134,26 +143,27 @@ impl CustomerRows {
             let link = &map.links[*link];
             format!("{rows} by {}", map.tables.spell(link.table, &link.columns))
         };
-        let parentless = passed
-            .iter()
-            .enumerate()
-            .filter(|(_, own)| own.parentless > 0);
+        let show_table =
+            |(table, rows): (TableId, u64)| format!("{rows} of {}", map.show_table(table));
+        let parentless = passed.iter().map(|own| own.parentless).enumerate();
         let mut rows = Self {
             problems: doubts.describe(&map, "left out"),
             exposed: BTreeSet::new(),
             blanked: BTreeSet::new(),
             cuts: cuts.iter().map(show_link).collect(),
-            left_out: [
-                parentless
-                    .map(|(table, own)| format!("{} of {}", own.parentless, map.show_table(table)))
+            left_out: LeftOut {
+                ownerless: parentless
+                    .filter(|(_, rows)| *rows > 0)
+                    .map(show_table)
                     .collect(),
-                passed
+                neighbours: passed
                     .iter()
                     .flat_map(|own| &own.neighbours)
                     .map(show_link)
                     .collect(),
-                fates.common.iter().map(show_link).collect(),
-            ],
+                common: fates.common.iter().map(show_link).collect(),
+                internal: fates.internal.into_iter().map(show_table).collect(),
+            },
             graph,
             fates: fates.rows,
             options,
@@ -177,6 +187,11 @@ impl CustomerRows {
     pub fn find_counts(&self, layout: &Layout) -> TableCounts {
         let table = self.map().find_table(layout);
         table.map(|table| self.counts[table]).unwrap_or_default()
+    }
+
+    fn hides_secret(&self, fate: &RowFate, column: usize) -> bool {
+        fate.hidden_secrets.contains(&column)
+            && !(self.options.keeps_logins && fate.has_own_secrets)
     }
 
     fn choose_blank(&self, table: TableId, fate: &RowFate, column: usize) -> Blank {
@@ -207,6 +222,9 @@ impl CustomerRows {
         let keeps_logins = self.options.keeps_logins;
         match (role.secrets.contains(&column), is_joined) {
             _ if fate.cuts.iter().any(|link| is_cut(&map.links[*link])) => Blank::Null,
+            _ if self.hides_secret(fate, column) || role.staff_notes.contains(&column) => {
+                Blank::Harmless
+            }
             // Both ends of a link must agree, whoever their rows belong to.
             (true, true) if !keeps_logins => Blank::Scrambled,
             (_, true) => Blank::Keep,
@@ -216,58 +234,25 @@ impl CustomerRows {
         }
     }
 
-    /// Lists the columns in which a row has a secret that the copy must lack, although other rows have none there.
-    fn find_hidden_secrets(
-        &self,
-        binding: &TableBinding,
-        row: &RowValues<'_>,
-        fate: &RowFate,
-    ) -> Vec<usize> {
-        let containers = &self.map().roles[binding.table].containers;
-        if containers.is_empty() || self.options.keeps_logins && fate.has_own_secrets {
-            return Vec::new();
-        }
-        let own = &self.map().tables.all[binding.table];
-        let passes = |column: usize, test: fn(&str) -> bool| {
-            binding
-                .read_value(row, column)
-                .is_some_and(|(value, _)| test(&String::from_utf8_lossy(value)))
-        };
-        let is_labelled = || {
-            let mut columns = own.list_column_names().enumerate();
-            columns.any(|(column, name)| {
-                is_label_column(name)
-                    && passes(column, |label| {
-                        !label.contains(' ') && is_secret_column(label)
-                    })
-            })
-        };
-        let has_secret = |column: &usize| {
-            passes(*column, has_secret_entry)
-                || is_value_column(&own.columns[*column].name) && is_labelled()
-        };
-        containers.iter().copied().filter(has_secret).collect()
-    }
-
     /// Returns `None` if the rows with a fate stay as they are. Also returns the columns that cannot be blanked.
     fn make_mask<'a>(
         &self,
         table: TableId,
         layout: &'a Layout,
         fate: &RowFate,
-        hidden: &[usize],
     ) -> Option<(TableMask, Vec<&'a str>)> {
         let is_plain = fate.reason != CopyReason::Placeholder
             && fate.cuts.is_empty()
             && !fate.names_stranger
-            && hidden.is_empty();
-        if is_plain && self.map().roles[table].secrets.is_empty() {
+            && fate.hidden_secrets.is_empty();
+        let role = &self.map().roles[table];
+        if is_plain && role.secrets.is_empty() && role.staff_notes.is_empty() {
             return None;
         }
         let own = &self.map().tables.all[table];
         let choose = |name: &str| match own.find_column(name) {
-            Some(column) if !hidden.contains(&column) => self.choose_blank(table, fate, column),
-            _ => Blank::Harmless,
+            Some(column) => self.choose_blank(table, fate, column),
+            None => Blank::Harmless,
         };
         Some(self.options.blanks.make_mask(layout, choose))
     }
@@ -275,23 +260,10 @@ impl CustomerRows {
     fn describe_blanks(&mut self, table: TableId, fate: &RowFate) {
         let map = Arc::clone(self.map());
         let own = &map.tables.all[table];
-        if fate.reason != CopyReason::Placeholder
-            && !(self.options.keeps_logins && fate.has_own_secrets)
-        {
-            let containers = map.roles[table].containers.iter();
-            self.blanked.extend(containers.map(|column| {
-                format!(
-                    "{}.{} where it has any",
-                    own.show(),
-                    printable(&own.columns[*column].name)
-                )
-            }));
-        }
         let layout = map
             .list_layouts()
             .find(|layout| map.find_table(layout) == Some(table));
-        let Some((_, unblanked)) =
-            layout.and_then(|layout| self.make_mask(table, layout, fate, &[]))
+        let Some((_, unblanked)) = layout.and_then(|layout| self.make_mask(table, layout, fate))
         else {
             return;
         };
@@ -302,8 +274,16 @@ impl CustomerRows {
             let is_telling = is_personal_column(name) || map.roles[table].secrets.contains(&column);
             if unblanked.contains(&name) || is_placeholder && blank == Blank::Keep && is_telling {
                 self.exposed.insert(shown());
-            } else if !is_placeholder && matches!(blank, Blank::Unusable | Blank::Scrambled) {
+            } else if is_placeholder {
+                continue;
+            } else if matches!(blank, Blank::Unusable | Blank::Scrambled)
+                || self.hides_secret(fate, column)
+            {
                 self.blanked.insert(shown());
+            } else if map.roles[table].staff_notes.contains(&column)
+                && !self.left_out.internal.contains(&shown())
+            {
+                self.left_out.internal.push(shown());
             }
         }
     }
@@ -323,8 +303,7 @@ impl CustomerRows {
         let mut rows = 0;
         for row in rows_of(&block.bytes, layout.columns.len()) {
             let row = row?;
-            let values = RowValues::of(row);
-            let facts = self.graph.find_facts(&mut binding, &values);
+            let facts = self.graph.find_facts(&mut binding, &RowValues::of(row));
             let Some(fate) = facts
                 .and_then(|facts| self.fates.get(&facts))
                 .or(whole.as_ref())
@@ -332,8 +311,8 @@ impl CustomerRows {
                 continue;
             };
             match masks
-                .entry((fate, self.find_hidden_secrets(&binding, &values, fate)))
-                .or_insert_with_key(|(fate, hidden)| self.make_mask(table, layout, fate, hidden))
+                .entry(fate)
+                .or_insert_with(|| self.make_mask(table, layout, fate))
             {
                 Some((mask, _)) => mask.append([Ok(row)], &mut bytes)?,
                 None => bytes.extend_from_slice(row),

@@ -580,11 +580,10 @@ impl LinkMap {
             };
             Some(self.make_problem(table, what, self.offer_settlement(table, doubt)))
         };
-        let doubts = role
-            .doubts
-            .iter()
-            .filter(|_| !role.is_always_owned && !self.is_shared(table));
-        doubts.filter_map(describe).collect()
+        if role.is_always_owned || self.is_shared(table) {
+            return Vec::new();
+        }
+        role.doubts.iter().filter_map(describe).collect()
     }
 
     /// Returns the forgotten link of a table without a path, or else of the nearest such table above it.

@@ -6,16 +6,18 @@
 //! | a member of the customer, and the private data of one who has no other customer | is copied |
 //! | one for all customers, such as a template without an account | is copied |
 //! | any other that these refer to, such as a country | is copied, unless it is a stranger |
+//! | an internal note that none of the customer's people wrote, with its replies and attachments | is left out |
 //! | a stranger: another customer's row, another person, or the private data of either | is a null, or a placeholder |
 
 use smallvec::SmallVec;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use crate::binding::PLACEHOLDERS;
-use crate::link_map::{Link, LinkId, LinkMap, LinkOrigin, TableKind, TargetId};
+use crate::link_map::{Link, LinkId, LinkMap, LinkOrigin, LinkRank, TableId, TableKind, TargetId};
 use crate::owners::{KeyId, Owner, OwnerGraph, RowFacts};
 use crate::people::MAX_TENANT_DEPTH;
 use crate::tables::TableScope;
+use crate::vocabulary::is_note_table;
 
 /// The number of links over which a row can be a person's data. It also ends a cycle.
 const MAX_PERSONAL_DEPTH: usize = 8;
@@ -39,6 +41,8 @@ pub(crate) struct RowFate {
     pub(crate) has_own_secrets: bool,
     /// Whether it refers to a person who is not the customer's.
     pub(crate) names_stranger: bool,
+    /// The columns in which it has a secret, although they are not named like one.
+    pub(crate) hidden_secrets: Box<[usize]>,
     /// The links that become null, because they lead to strangers.
     pub(crate) cuts: SmallVec<LinkId, 2>,
     /// For a placeholder, the targets by which the copy refers to it.
@@ -56,6 +60,7 @@ impl RowFate {
             reason,
             has_own_secrets: false,
             names_stranger: false,
+            hidden_secrets: Box::default(),
             cuts: SmallVec::new(),
             targets: SmallVec::new(),
         }
@@ -93,6 +98,8 @@ pub(crate) struct Fates {
     pub(crate) leads: BTreeMap<KeyId, Lead>,
     /// The rows that stay out because they may be about their people's other customers, by their links to those people.
     pub(crate) common: BTreeMap<LinkId, u64>,
+    /// The number of each table's rows that stay out because they are internal.
+    pub(crate) internal: BTreeMap<TableId, u64>,
 }
 
 impl LinkMap {
@@ -131,6 +138,7 @@ struct Judge<'a> {
     memberships: HashMap<KeyId, Vec<&'a RowFacts>>,
     /// The keys of the tenants that the named rows belong to.
     own_tenants: BTreeSet<KeyId>,
+    internal_rows: HashSet<&'a RowFacts>,
     fates: Fates,
 }
 
@@ -139,6 +147,7 @@ impl Fates {
     pub(crate) fn decide(graph: &OwnerGraph) -> Self {
         let mut judge = Judge::new(graph);
         judge.find_own_tenants();
+        judge.find_internal_rows();
         let needs_placeholders = judge.choose_rows();
         judge.add_placeholders(needs_placeholders);
         judge.count_common();
@@ -155,6 +164,7 @@ impl<'a> Judge<'a> {
             followers: HashMap::new(),
             memberships: HashMap::new(),
             own_tenants: BTreeSet::new(),
+            internal_rows: HashSet::new(),
             fates: Fates::default(),
         };
         for row in graph.rows.keys() {
@@ -208,7 +218,10 @@ impl<'a> Judge<'a> {
     /// Says whose tenant a row without an owner is a part of.
     fn find_tenant(&mut self, row: &RowFacts, depth: usize) -> Owner {
         let mut owner = Owner::Nobody;
-        for (link, key) in row.references.iter().filter(|_| depth > 0) {
+        if depth == 0 {
+            return owner;
+        }
+        for (link, key) in &row.references {
             match self.find_kind(*key) {
                 TableKind::Tenants if self.own_tenants.contains(key) => {
                     owner = owner.join(Owner::Customer)
@@ -299,10 +312,61 @@ impl<'a> Judge<'a> {
         holder
     }
 
+    /// Whether one of the people that a row names is the customer's.
+    fn names_member(&mut self, row: &RowFacts) -> bool {
+        row.references.iter().any(|(_, key)| {
+            self.find_kind(*key) == TableKind::People
+                && self
+                    .find_rows(*key)
+                    .into_iter()
+                    .any(|person| self.find_customers(person).has_customer())
+        })
+    }
+
+    /// A customer's own people write internal notes too, and those are the customer's.
+    fn find_internal_rows(&mut self) {
+        let graph = self.graph;
+        let mut pending: Vec<_> = graph
+            .rows
+            .keys()
+            .filter(|row| row.is_marked_internal)
+            .collect();
+        pending.retain(|row| graph.judge_facts(row) == Owner::Customer && !self.names_member(row));
+        if pending.is_empty() {
+            return;
+        }
+        let mut parts: HashMap<KeyId, Vec<&RowFacts>> = HashMap::new();
+        for row in graph.rows.keys() {
+            // A ticket is no part of its `last_message_id`.
+            let is_note = is_note_table(&self.map.tables.all[row.table].name.name);
+            for (link, key) in &row.references {
+                let rank = self.map.links[*link].rank;
+                if rank == LinkRank::First || rank == LinkRank::Second && is_note {
+                    parts.entry(*key).or_default().push(row);
+                }
+            }
+        }
+        while let Some(row) = pending.pop() {
+            if self.internal_rows.insert(row) {
+                *self.fates.internal.entry(row.table).or_default() += graph.rows[row];
+                pending.extend(
+                    row.keys
+                        .iter()
+                        .filter_map(|key| parts.remove(key))
+                        .flatten(),
+                );
+            }
+        }
+    }
+
+    fn is_internal(&self, row: &RowFacts) -> bool {
+        self.map.is_internal(row.table) || self.internal_rows.contains(row)
+    }
+
     fn is_stranger(&mut self, row: &RowFacts) -> bool {
         match self.graph.judge_facts(row) {
             _ if self.map.tables.all[row.table].scope == TableScope::Whole => false,
-            _ if self.map.is_internal(row.table) => true,
+            _ if self.is_internal(row) => true,
             Owner::Customer => false,
             Owner::Another | Owner::Disputed => true,
             Owner::Nobody => self.find_holder(row, 0) == Holder::Stranger,
@@ -390,7 +454,7 @@ impl<'a> Judge<'a> {
         }
         let mut strangers = Vec::new();
         while let Some((row, least)) = pending.pop() {
-            if self.map.is_internal(row.table) {
+            if self.is_internal(row) {
                 continue;
             }
             let is_open =
@@ -407,7 +471,8 @@ impl<'a> Judge<'a> {
             {
                 continue;
             }
-            let (mut cuts, mut names_stranger) = (SmallVec::new(), false);
+            let mut cuts = SmallVec::new();
+            let mut names_stranger = false;
             for (link, key) in &row.references {
                 let target = &self.map.targets[self.graph.key(*key).target];
                 if !target.is_unique
@@ -442,19 +507,18 @@ impl<'a> Judge<'a> {
             let fate = RowFate {
                 has_own_secrets,
                 names_stranger,
+                hidden_secrets: row.hidden_secrets.clone(),
                 cuts,
                 ..RowFate::new(reason)
             };
             self.fates.rows.insert(row.clone(), fate);
-            for key in row.keys.iter().filter(|_| reason != CopyReason::Own) {
-                self.add_lead(
-                    *key,
-                    if reason == CopyReason::Needed {
-                        Lead::Needed
-                    } else {
-                        Lead::Carried
-                    },
-                );
+            let lead = match reason {
+                CopyReason::Own => continue,
+                CopyReason::Needed => Lead::Needed,
+                _ => Lead::Carried,
+            };
+            for key in &row.keys {
+                self.add_lead(*key, lead);
                 let followers = self.followers.get(key).into_iter().flatten();
                 pending.extend(followers.map(|follower| (*follower, None)));
             }

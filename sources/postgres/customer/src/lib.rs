@@ -7,13 +7,14 @@
 //! 2. `survey` checks each guess against the values.
 //! 3. `ranks` chooses the links that decide, and `people` finds the users and their memberships, both with the words
 //!    of `vocabulary`. The result is a [`LinkMap`], which `descriptions` explains.
-//! 4. `binding` reads a row's keys and references, in the forms of `key_form`.
+//! 4. `binding` reads a row's keys and references, in the forms of `key_form`. `private_values` reads its marks.
 //! 5. `owners` has the rule that says whose a row is.
 //! 6. `fates` says what a copy does with each row, and `copied_rows` does it.
 //! 7. `losses` finds what the customer has deleted, and `missing_parents` what must come back with it.
+//!    `departures` finds the memberships that must not.
 //!
-//! All of that is pure. Only `parent_search` and `selection` read rows from a backup: the first looks rows up, and
-//! the second walks down from the customer, for a copy.
+//! The rules are pure. Rows come from a backup only through `parent_search`. With it, `selection` walks down from the
+//! customer, for a copy.
 //!
 //! | term | meaning |
 //! |---|---|
@@ -26,6 +27,7 @@
 
 mod binding;
 mod copied_rows;
+mod departures;
 mod descriptions;
 mod fates;
 mod key_form;
@@ -37,6 +39,7 @@ pub mod names;
 mod owners;
 mod parent_search;
 mod people;
+mod private_values;
 mod ranks;
 mod selection;
 mod survey;
@@ -46,7 +49,8 @@ mod tests;
 mod vocabulary;
 
 pub use binding::{RowValues, TableBinding};
-pub use copied_rows::{CopyOptions, CustomerRows, TableCounts};
+pub use copied_rows::{CopyOptions, CustomerRows, LeftOut, TableCounts};
+pub use departures::{DepartedRows, Departures};
 pub use descriptions::{LinkDoubts, LinkProblem};
 pub use link_map::{LinkMap, TableId};
 pub use losses::{LossSearch, Losses};

@@ -141,6 +141,12 @@ pub(crate) struct TableRole {
     pub(crate) secrets: BTreeSet<usize>,
     /// The columns that have secrets in some rows, such as `settings.value`.
     pub(crate) containers: Vec<usize>,
+    /// The columns in which the operator's staff writes about a customer, such as `accounts.admin_notes`.
+    pub(crate) staff_notes: Vec<usize>,
+    /// The columns that may say that a note is internal.
+    pub(crate) internal_marks: Vec<usize>,
+    /// The columns that may say that a row is deleted.
+    pub(crate) deletion_marks: Vec<usize>,
 }
 
 /// How the tables of a database refer to each other, and to one customer.

@@ -89,7 +89,8 @@ impl LinkMap {
     /// Returns `None` if the key has a column that is not stored, or whose values cannot be compared.
     fn add_foreign_key(&mut self, key: usize) -> Option<()> {
         let key = &self.tables.foreign_keys[key];
-        let (declaring, leaves_null) = (key.table, key.leaves_null);
+        let declaring = key.table;
+        let leaves_null = key.leaves_null;
         let columns = self.tables.all[declaring].find_columns(&key.columns)?;
         let parent_columns = self.tables.all[key.parent].find_columns(&key.parent_columns)?;
         let target = self.add_target(key.parent, parent_columns, true);
@@ -139,8 +140,11 @@ impl LinkMap {
             return;
         }
         // The `history_id` beside a `history_type` is the row's own number.
-        let is_own_key = self.tables.all[table].key == [column];
-        let type_column = self.find_type_column(table, column).filter(|_| !is_own_key);
+        let type_column = if self.tables.all[table].key == [column] {
+            None
+        } else {
+            self.find_type_column(table, column)
+        };
         let (columns, parent) = match (type_column, named) {
             (Some(type_column), named) if named.as_ref().is_none_or(|(all, _)| all.len() == 1) => {
                 let types = TypeColumn {

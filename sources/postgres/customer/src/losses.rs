@@ -14,7 +14,7 @@ use crate::binding::{RowValues, TableBinding};
 use crate::key_form::KeyForm;
 use crate::link_map::{LinkId, LinkMap, RowKey, TableId};
 use crate::owners::OwnerGraph;
-use crate::vocabulary::{is_deletion_mark, is_queue_table, rank_title};
+use crate::vocabulary::{is_queue_table, rank_title};
 
 /// The longest pause between two transactions of one click.
 const CLICK_PAUSE: Millis = Millis(10_000);
@@ -34,8 +34,8 @@ struct DeletedRow {
 /// Collects the changes of a customer's rows.
 pub struct LossSearch {
     map: Arc<LinkMap>,
-    /// For each table, the columns that mark a row as deleted, and the one that names it.
-    columns: Vec<(Vec<usize>, Option<usize>)>,
+    /// For each table, the column that names a row.
+    titles: Vec<Option<usize>>,
     deleted: Vec<DeletedRow>,
     /// The commits and tables of the insertions.
     inserted: BTreeSet<(u64, TableId)>,
@@ -58,19 +58,15 @@ pub struct Losses {
 impl LossSearch {
     #[must_use]
     pub fn new(map: &Arc<LinkMap>) -> Self {
-        let columns = map.tables.all.iter().map(|table| {
-            let columns = || table.columns.iter().enumerate();
-            let marks = columns().filter(|(_, own)| is_deletion_mark(&own.name));
-            let texts = columns().filter(|(_, own)| own.form.can_name(KeyForm::Text));
+        let titles = map.tables.all.iter().map(|table| {
+            let columns = table.columns.iter().enumerate();
+            let texts = columns.filter(|(_, own)| own.form.can_name(KeyForm::Text));
             let titles = texts.filter_map(|(column, own)| Some((rank_title(&own.name)?, column)));
-            (
-                marks.map(|(column, _)| column).collect(),
-                titles.min().map(|(_, column)| column),
-            )
+            titles.min().map(|(_, column)| column)
         });
         Self {
             map: Arc::clone(map),
-            columns: columns.collect(),
+            titles: titles.collect(),
             deleted: Vec::new(),
             inserted: BTreeSet::new(),
             returned: HashMap::new(),
@@ -93,14 +89,12 @@ impl LossSearch {
             return;
         }
         let table = binding.table;
-        let (marks, title) = &self.columns[table];
-        let [was_marked, is_marked] = [old, new].map(|row| {
-            let mut values = marks
-                .iter()
-                .filter_map(|column| binding.read_value(row?, *column));
-            values.any(|(value, _)| value.iter().any(|byte| *byte != 0))
-        });
-        if let Some(new) = new.filter(|_| !is_marked && (old.is_none() || was_marked)) {
+        let [was_marked, is_marked] =
+            [old, new].map(|row| row.is_some_and(|row| binding.is_marked_deleted(row)));
+        if let Some(new) = new
+            && !is_marked
+            && (old.is_none() || was_marked)
+        {
             for key in binding.list_keys(new) {
                 let last = self.returned.entry(key).or_default();
                 *last = commit.max(*last);
@@ -111,7 +105,9 @@ impl LossSearch {
             return;
         };
         let references = binding.list_references(old, true);
-        if let Some(new) = new.filter(|_| was_marked || !is_marked) {
+        if let Some(new) = new
+            && (was_marked || !is_marked)
+        {
             let kept = binding.list_references(new, true);
             let lost = references
                 .into_iter()
@@ -132,7 +128,7 @@ impl LossSearch {
                 binding.read_text(old, *column)?
             ))
         });
-        let name = title
+        let name = self.titles[table]
             .and_then(|column| binding.read_text(old, column))
             .unwrap_or_default();
         self.deleted.push(DeletedRow {
@@ -151,7 +147,8 @@ impl LossSearch {
         let find_time = |commit: &u64| times.get(commit).copied().unwrap_or_default();
         self.deleted.sort_by_key(|row| row.commit);
         let mut losses = Losses::default();
-        let (mut lost_keys, mut undone) = (BTreeSet::new(), BTreeSet::new());
+        let mut lost_keys = BTreeSet::new();
+        let mut undone = BTreeSet::new();
         for click in self.deleted.chunk_by(|earlier, later| {
             find_time(&later.commit).since(find_time(&earlier.commit)) <= CLICK_PAUSE
         }) {

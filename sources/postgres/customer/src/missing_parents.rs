@@ -61,14 +61,13 @@ impl<T> MissingParents<T> {
                 .or_default()
                 .push(self.deleted.len());
         }
-        for key in parents
-            .iter()
-            .filter(|_| !binding.map.is_shared(binding.table))
-        {
-            self.by_parent
-                .entry(key.clone())
-                .or_default()
-                .push(self.deleted.len());
+        if !binding.map.is_shared(binding.table) {
+            for key in &parents {
+                self.by_parent
+                    .entry(key.clone())
+                    .or_default()
+                    .push(self.deleted.len());
+            }
         }
         self.deleted.push(Some(DeletedRow {
             name,

@@ -64,6 +64,9 @@ pub(crate) struct RowFacts {
     pub(crate) is_named: bool,
     pub(crate) keys: Box<[KeyId]>,
     pub(crate) references: Box<[(LinkId, KeyId)]>,
+    /// These two are only read for a graph with all links.
+    pub(crate) hidden_secrets: Box<[usize]>,
+    pub(crate) is_marked_internal: bool,
 }
 
 #[derive(Debug)]
@@ -205,12 +208,29 @@ impl OwnerGraph {
             .collect::<Option<_>>()?;
         let references = binding.list_references(row, true).into_iter();
         let references = references.map(|(link, key)| Some((link, self.find_id(&key)?)));
-        Some(RowFacts {
+        let references = references.collect::<Option<_>>()?;
+        Some(self.make_facts(binding, row, keys, references))
+    }
+
+    fn make_facts(
+        &self,
+        binding: &TableBinding,
+        row: &RowValues<'_>,
+        keys: BTreeSet<KeyId>,
+        references: Box<[(LinkId, KeyId)]>,
+    ) -> RowFacts {
+        RowFacts {
             table: binding.table,
-            references: references.collect::<Option<_>>()?,
             is_named: binding.is_named(row),
             keys: keys.into_iter().collect(),
-        })
+            references,
+            hidden_secrets: if self.has_all_links {
+                binding.list_hidden_secrets(row)
+            } else {
+                Box::default()
+            },
+            is_marked_internal: self.has_all_links && binding.is_marked_internal(row),
+        }
     }
 
     /// Returns the facts of a row, which has its `other_key` besides those that links refer to.
@@ -228,12 +248,7 @@ impl OwnerGraph {
         for (link, key) in binding.list_references(row, self.has_all_links) {
             references.push((link, self.add_key(key)?));
         }
-        Ok(RowFacts {
-            table: binding.table,
-            is_named: binding.is_named(row),
-            keys: keys.into_iter().collect(),
-            references: references.into(),
-        })
+        Ok(self.make_facts(binding, row, keys, references.into()))
     }
 
     /// Adds a row, and asks for its deciding parents. The number of copies replaces an earlier one.

@@ -43,8 +43,23 @@ impl<'a> StoredState<'a> {
             .collect()
     }
 
+    /// Shows all rows of a table to a visitor.
+    pub(crate) async fn visit_table<V: RowVisitor>(
+        self,
+        map: &Arc<LinkMap>,
+        table: TableId,
+        mut visitor: V,
+    ) -> Result<V, Fault> {
+        for relation in self.list_parts(map, table) {
+            if let Some(binding) = TableBinding::of(map, &relation.layout) {
+                visitor = self.visit(relation, binding, None, visitor).await?;
+            }
+        }
+        Ok(visitor)
+    }
+
     /// Shows the rows of a relation to a visitor. With `keys`, other rows may be left out.
-    pub(crate) async fn visit<V: RowVisitor>(
+    async fn visit<V: RowVisitor>(
         self,
         relation: &SelectedRelation,
         binding: TableBinding,
@@ -242,7 +257,8 @@ impl LinkSurvey {
             && let Some(TableItem::Rows(block, _)) = items.try_next().await?
         {
             rows += block.rows;
-            let (binding, columns) = (binding.clone(), relation.layout.columns.len());
+            let binding = binding.clone();
+            let columns = relation.layout.columns.len();
             let sampling = move || {
                 for row in rows_of(&block.bytes, columns) {
                     self.add_row(&binding, &RowValues::of(row?));

@@ -86,6 +86,33 @@ impl LinkMap {
         self.find_secrets();
         for table in 0..self.roles.len() {
             self.roles[table].has_global_rows = self.has_global_rows(table);
+            self.find_marks(table);
+        }
+    }
+
+    fn find_marks(&mut self, table: TableId) {
+        let own = &self.tables.all[table];
+        let list_columns = |test: fn(&str) -> bool| {
+            let names = own.list_column_names().enumerate();
+            names
+                .filter(|(_, name)| test(name))
+                .map(|(column, _)| column)
+                .collect()
+        };
+        // The `internal_notes` of an order or a project are the customer's own.
+        let has_tenants = self
+            .roles
+            .iter()
+            .any(|role| role.kind == TableKind::Tenants);
+        let is_known_to_staff = self.roles[table].kind == TableKind::Tenants
+            || self.has_logins(table)
+            || self.is_root(table) && !has_tenants;
+        let role = &mut self.roles[table];
+        role.deletion_marks = list_columns(words::is_deletion_mark);
+        if own.scope != TableScope::Whole && is_known_to_staff {
+            role.staff_notes = list_columns(words::is_staff_note_column);
+        } else if own.scope != TableScope::Whole && words::is_note_table(&own.name.name) {
+            role.internal_marks = list_columns(words::is_audience_column);
         }
     }
 
@@ -231,7 +258,8 @@ impl LinkMap {
             let own = &self.tables.all[table];
             let has_credentials = self.has_credentials(table);
             let is_secret = |column: &usize| {
-                let (name, form) = (&own.columns[*column].name, own.columns[*column].form);
+                let name = &own.columns[*column].name;
+                let form = own.columns[*column].form;
                 let is_linked = self
                     .list_links(table)
                     .any(|(_, link)| link.columns.contains(column));
@@ -251,10 +279,10 @@ impl LinkMap {
                     && !form.is_number()
             };
             let columns = || 0..own.columns.len();
-            (self.roles[table].secrets, self.roles[table].containers) = (
-                columns().filter(is_secret).collect(),
-                columns().filter(is_container).collect(),
-            );
+            let secrets: BTreeSet<usize> = columns().filter(is_secret).collect();
+            let others = columns().filter(|column| !secrets.contains(column));
+            self.roles[table].containers = others.filter(is_container).collect();
+            self.roles[table].secrets = secrets;
         }
         let mut referring = Vec::new();
         for (_, link) in self.list_all_links() {

@@ -124,14 +124,14 @@ impl LinkMap {
                     .list_links(*table)
                     .filter(|(_, link)| self.may_decide(link) && !self.is_pointer(link));
                 let doubted = role.doubts.iter().flat_map(|doubt| &doubt.candidates);
-                let doubted = doubted
-                    .map(|target| self.targets[*target].table)
-                    .filter(|_| !self.is_shared(*table));
+                let doubted = doubted.map(|target| self.targets[*target].table);
                 let mut parents = links
                     .filter_map(|(_, link)| self.find_parent(link))
                     .chain(doubted);
                 !role.may_have_path
-                    && (role.has_path || parents.any(|parent| self.roles[parent].may_have_path))
+                    && (role.has_path
+                        || !self.is_shared(*table)
+                            && parents.any(|parent| self.roles[parent].may_have_path))
             };
             let next: Vec<TableId> = (0..self.roles.len()).filter(is_next).collect();
             if next.is_empty() {

@@ -42,7 +42,9 @@ impl RowVisitor for Descent {
         let table = binding.table;
         let map = &self.graph.map;
         let is_whole = map.tables.all[table].scope == TableScope::Whole;
-        let (mut is_reached, mut has_parent, mut neighbour) = (false, false, None);
+        let mut is_reached = false;
+        let mut has_parent = false;
+        let mut neighbour = None;
         for (id, key) in binding.list_references(row, true) {
             let link = &map.links[id];
             if link.decides() && matches!(link.parent, LinkParent::ByType(_)) {
@@ -64,7 +66,9 @@ impl RowVisitor for Descent {
                 && map.roles[table].has_global_rows
                 && binding.find_unknown_type(row).is_none())
         {
-            if let Some(link) = neighbour.filter(|_| !binding.is_named(row)) {
+            if let Some(link) = neighbour
+                && !binding.is_named(row)
+            {
                 *self.passed[table].neighbours.entry(link).or_default() += 1;
             }
             self.doubts.note_unknown_type(binding, row);
@@ -92,13 +96,16 @@ impl Descent {
             doubts: LinkDoubts::default(),
         };
         for (table, role) in map.roles.iter().enumerate() {
-            // The rows of a whole table need their parents too.
+            // The rows of a whole table need their parents too, and may hide secrets.
             let is_whole = map.tables.all[table].scope == TableScope::Whole;
-            if is_whole && !role.links.is_empty() || role.has_path && !role.is_always_owned {
+            let is_plain = role.links.is_empty() && role.containers.is_empty();
+            if is_whole && !is_plain || role.has_path && !role.is_always_owned {
                 descent.pending.insert((role.order, table));
             }
-            for (_, link) in map.list_links(table).filter(|_| role.has_path) {
-                if let LinkParent::Target(target) = link.parent {
+            for (_, link) in map.list_links(table) {
+                if role.has_path
+                    && let LinkParent::Target(target) = link.parent
+                {
                     descent.children.entry(target).or_default().insert(table);
                 }
             }
@@ -127,27 +134,13 @@ impl Descent {
         let map = Arc::clone(&self.graph.map);
         while let Some((_, table)) = self.pending.pop_first() {
             self.passed[table] = PassedRows::default();
-            self = visit_table(&map, source, table, self).await?;
+            self = source.visit_table(&map, table, self).await?;
             for (facts, copies) in std::mem::take(&mut self.found) {
                 self.graph.add_facts(facts, copies)?;
             }
         }
         Ok(self)
     }
-}
-
-async fn visit_table<V: RowVisitor>(
-    map: &Arc<LinkMap>,
-    source: StoredState<'_>,
-    table: TableId,
-    mut visitor: V,
-) -> Result<V, Fault> {
-    for relation in source.list_parts(map, table) {
-        if let Some(binding) = TableBinding::of(map, &relation.layout) {
-            visitor = source.visit(relation, binding, None, visitor).await?;
-        }
-    }
-    Ok(visitor)
 }
 
 /// The search for the rows that refer to leads.
@@ -236,7 +229,7 @@ impl CustomerRows {
                 return Ok(env.blocking(finishing).await);
             }
             for table in tables {
-                search = visit_table(map, source, table, search).await?;
+                search = source.visit_table(map, table, search).await?;
             }
             for (facts, copies) in std::mem::take(&mut search.found) {
                 search.graph.add_facts(facts, copies)?;

@@ -232,8 +232,10 @@ fn ask(map: &mut LinkMap, draft: &LinkMap, table: TableId, column: usize) -> Opt
 
 /// Whether a column that is no link may still say whose some rows are.
 fn looks_like_link(map: &LinkMap, table: TableId, column: usize) -> bool {
-    let (own, role) = (&map.tables.all[table], &map.roles[table]);
-    let (name, form) = (&own.columns[column].name, own.columns[column].form);
+    let own = &map.tables.all[table];
+    let role = &map.roles[table];
+    let name = &own.columns[column].name;
+    let form = own.columns[column].form;
     let is_explained = role.is_always_owned
         || map.is_shared(table)
         || role.settled.contains(&column)
@@ -305,10 +307,10 @@ impl Trial<'_, '_> {
         value: &'v String,
     ) -> &'v String {
         let column = &self.survey.map.tables.all[table].columns[types.column];
-        let known = self.survey.content_types.get(value);
-        known
-            .filter(|_| column.name.ends_with("content_type_id"))
-            .unwrap_or(value)
+        match self.survey.content_types.get(value) {
+            Some(class) if column.name.ends_with("content_type_id") => class,
+            _ => value,
+        }
     }
 
     /// Whether a type column names tables. `account_type` may only say `free` or `paid`, beside an ordinary `account_id`.
@@ -342,17 +344,11 @@ impl Trial<'_, '_> {
                 && !parents.any(|parent| parent == *named)
         };
         let rival = question.named.filter(is_rival);
-        let unsampled = self
-            .survey
-            .content_types
-            .keys()
-            .filter(|_| own.columns[types.column].name.ends_with("content_type_id"));
-        for value in question
-            .samples
-            .keys()
-            .chain(unsampled)
-            .collect::<BTreeSet<_>>()
-        {
+        let mut values: BTreeSet<_> = question.samples.keys().collect();
+        if own.columns[types.column].name.ends_with("content_type_id") {
+            values.extend(self.survey.content_types.keys());
+        }
+        for value in values {
             let class = self.name_class(table, types, value).clone();
             let evidence = match (find_exact(&class), question.samples.get(value)) {
                 _ if types.given.contains_key(value) || value.is_empty() => continue,
@@ -362,12 +358,11 @@ impl Trial<'_, '_> {
                 (_, None) => continue,
                 (exact, Some(sample)) => {
                     let noun = split_class(&class).pop().unwrap_or_default();
-                    let alike = self
-                        .list_alike(table, &noun)
-                        .into_iter()
-                        .filter(|_| exact.is_none());
-                    let mut named: Vec<_> = exact.into_iter().chain(alike).collect();
-                    named.extend(rival.filter(|_| !named.is_empty()));
+                    let mut named =
+                        exact.map_or_else(|| self.list_alike(table, &noun), |exact| vec![exact]);
+                    if !named.is_empty() {
+                        named.extend(rival);
+                    }
                     self.judge_sample(table, question, &named, sample)
                 }
             };
@@ -433,10 +428,10 @@ impl Trial<'_, '_> {
         let words = strip_endings(&own.columns[question.column].name);
         let mut runs = (0..words.len()).map(|first| &words[first..]);
         let exact = runs.find_map(|run| tables.nouns.find_for_column(run, &own.name));
-        let noun = words.last().filter(|_| words.len() > 1 && exact.is_none());
-        let alike = noun
-            .into_iter()
-            .flat_map(|noun| self.list_alike(table, noun));
+        let alike = match &words[..] {
+            [_, .., noun] if exact.is_none() => self.list_alike(table, noun),
+            _ => Vec::new(),
+        };
         exact
             .into_iter()
             .chain(alike)
@@ -520,7 +515,8 @@ impl Trial<'_, '_> {
                 .filter_map(|target| self.measure(table, question, *target, sample));
             fits.collect()
         };
-        let (named, unnamed) = (measure(named), measure(&unnamed));
+        let named = measure(named);
+        let unnamed = measure(&unnamed);
         let list_best = |fits: &[Fit]| {
             let plausible = || {
                 fits.iter()
@@ -535,7 +531,7 @@ impl Trial<'_, '_> {
             let best = plausible().filter(|fit| Some(fit.found) >= least);
             best.map(|fit| fit.target).collect::<Vec<_>>()
         };
-        let guess = named.first().filter(|_| question.link.is_some());
+        let guess = question.link.and(named.first());
         match (&list_best(&named)[..], &list_best(&unnamed)[..], guess) {
             ([only], _, _) => LinkEvidence::Parent(*only),
             // Tables that share their random keys have one row in several parts.

@@ -37,6 +37,8 @@ const QUEUES: &str = "basket cart invitation invite outbox queue queued";
 const ERRANDS: &str = "email job mail message notification reminder";
 /// The words of tables that the operator's staff keeps about customers.
 const OPERATORS: &str = "admin backoffice";
+/// Those for whom a note is, if it is not for the customer.
+const STAFF: &str = "admin backoffice internal staff support";
 /// The words of tables that let the operator's staff in.
 const VISITS: &str = "impersonation support sudo";
 /// Columns that may have any settings, or a whole row.
@@ -163,6 +165,31 @@ pub(crate) fn is_internal_table(table: &str) -> bool {
 
 pub(crate) fn is_visit_table(table: &str) -> bool {
     contains(table, VISITS)
+}
+
+/// Whether a column of a customer or a user has what the staff thinks of them.
+pub(crate) fn is_staff_note_column(column: &str) -> bool {
+    contains(column, STAFF) && ends_with(column, "comment memo note remark")
+}
+
+/// Whether a table has notes or messages, of which some may be internal.
+pub(crate) fn is_note_table(table: &str) -> bool {
+    is_content_table(table) || is_log_table(table) || ends_with(table, "message")
+}
+
+/// Whether the name of a flag, or the value of a column such as `visibility`, keeps a note from the customer.
+pub(crate) fn is_internal_audience(text: &str) -> bool {
+    let words = split_words(text);
+    let mut words = words.iter().filter(|word| !has("comment is note", word));
+    match [words.next(), words.next(), words.next()] {
+        [Some(word), None, _] => word == "internal",
+        [Some(who), Some(only), None] => has(STAFF, who) && only == "only",
+        _ => false,
+    }
+}
+
+pub(crate) fn is_audience_column(column: &str) -> bool {
+    is_internal_audience(column) || ends_with(column, "audience kind scope type visibility")
 }
 
 /// Whether a column of a log tells where somebody was.
@@ -332,6 +359,16 @@ mod tests {
             "https://shop.example:8/@ann",
         ] {
             assert!(!has_secret_entry(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_note_for_the_staff_is_told_from_one_by_the_staff() {
+        for text in ["internal", "isInternal", "INTERNAL_NOTE", "staff_only"] {
+            assert!(is_internal_audience(text), "{text}");
+        }
+        for text in ["is_staff", "support", "internal_id", "public", ""] {
+            assert!(!is_internal_audience(text), "{text}");
         }
     }
 

@@ -5,6 +5,7 @@
 //! A row of nobody only comes back, and only as a parent of the customer's rows, or as a child of such a parent.
 
 mod deletions;
+mod departed_members;
 mod unlinked_tables;
 
 use holdfast_postgres_customer::{
@@ -29,6 +30,9 @@ use crate::difference::{NumberedPair, Side};
 const GOOD_WRITES: &str = "this also takes back the customer's good writes among these changes, such as payments, revoked \
     tokens and erased people; without --kind and other filters, only its deletions are undone";
 
+/// Names a row by the index of its table, and by its pair.
+type PairName = (usize, u64);
+
 /// A compared table, and the pairs of it that are undone.
 struct CustomerTable {
     table: UndoTable,
@@ -45,8 +49,7 @@ struct Narrowing {
     moved: BTreeMap<TableId, u64>,
     /// The number of each table's new rows that stay, although the updates beside them are set back.
     spared: BTreeMap<TableId, u64>,
-    /// Names a deleted row by the index of its table, and by its pair.
-    missing: MissingParents<(usize, u64)>,
+    missing: MissingParents<PairName>,
     /// The number of each table's rows that come back only as parents.
     parents: BTreeMap<TableId, u64>,
 }
@@ -172,6 +175,10 @@ pub(crate) async fn narrow_to_customer(
         work = env.blocking(move || work.drop_moved(present)).await?;
     }
     work = env.blocking(move || work.add_missing_parents()).await?;
+    work = Box::pin(departed_members::leave_out(
+        changes, whole, undo, work, plan,
+    ))
+    .await?;
     work.describe(undo, plan);
     Box::pin(unlinked_tables::describe(
         changes,
@@ -480,8 +487,10 @@ impl Narrowing {
             let table = own.binding.table();
             let counts = own.table.difference.counts;
             let has_reshaped = !own.kept.is_empty() && counts.deleted + counts.inserted > 0;
-            let nested = map.find_nested_set(table).filter(|_| has_reshaped);
-            add_link_problems(plan, nested.into_iter().chain(map.list_doubts(table, true)));
+            if has_reshaped {
+                add_link_problems(plan, map.find_nested_set(table));
+            }
+            add_link_problems(plan, map.list_doubts(table, true));
         }
         plan.notes.extend(self.parents.iter().map(|(table, rows)| {
             let table = map.show_table(*table);

@@ -141,26 +141,30 @@ fn describe_rows(rows: &CustomerRows) -> Vec<Finding> {
         .map(describe_problem)
         .collect();
     let exposed = list_in_notes(
-        "the copy refers to rows of others, and cannot hide these values of them",
+        "the copy cannot hide these secrets, or these values of others that it refers to",
         rows.exposed.iter().cloned(),
     );
     findings.extend(exposed.into_iter().map(|finding| {
         Finding::flawed(ShortfallKind::OtherCustomers, finding.object, finding.what)
-            .help("leave out the table that refers to them, with --exclude-table-data")
+            .help("leave out the table that has them or refers to them, with --exclude-table-data")
     }));
-    let [ownerless, neighbours, common] = &rows.left_out;
+    let left_out = &rows.left_out;
     for (heading, items) in [
         (
             "rows that are left out, because they belong to no customer (`--for TABLE` copies all rows)",
-            ownerless,
+            &left_out.ownerless,
         ),
         (
             "rows that refer to this customer, and are left out because they are not its own",
-            neighbours,
+            &left_out.neighbours,
         ),
         (
             "rows that are left out, because they may be about other customers of their people (`--link TABLE.COLUMN=PARENT` adds them)",
-            common,
+            &left_out.common,
+        ),
+        (
+            "internal notes that are left out, because your staff may have written them",
+            &left_out.internal,
         ),
         (
             "references to rows of others that are null in the copy",
@@ -174,9 +178,10 @@ fn describe_rows(rows: &CustomerRows) -> Vec<Finding> {
         rows.blanked.iter().cloned(),
     ));
     findings.extend(list("people", &|table| {
-        let how = map
-            .describe_memberships(table)
-            .filter(|_| rows.counts[table].placeholders > 0)?;
+        if rows.counts[table].placeholders == 0 {
+            return None;
+        }
+        let how = map.describe_memberships(table)?;
         Some(format!(
             "{} has placeholders for those who are not the customer's ({how})",
             map.show_table(table)

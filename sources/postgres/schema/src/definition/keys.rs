@@ -62,12 +62,13 @@ impl Entry {
     /// Returns the table, if the entry is a unique index, or a constraint other than a foreign key.
     #[must_use]
     pub fn read_constrained_table(&self) -> Option<QualifiedName> {
-        let begun = self
+        if self.kind() == Kind::ForeignKey {
+            return None;
+        }
+        let (table, _) = self
             .begin_constraint()
-            .or_else(|| self.begin_unique_index());
-        begun
-            .filter(|_| self.kind() != Kind::ForeignKey)
-            .map(|(table, _)| table)
+            .or_else(|| self.begin_unique_index())?;
+        Some(table)
     }
 
     /// Returns the first table from which the entry's table inherits.

@@ -50,10 +50,11 @@ impl SortedTransactions {
             }
         } else if !is_deploy {
             for (name, counts) in &transaction.tables {
-                let table =
-                    QualifiedName::list_readings(name).find_map(|name| map.find_named(&name));
-                let has_lost = counts.deleted + counts.truncations > 0 && counts.inserted == 0;
-                let Some(table) = table.filter(|_| has_lost) else {
+                if counts.deleted + counts.truncations == 0 || counts.inserted > 0 {
+                    continue;
+                }
+                let mut readings = QualifiedName::list_readings(name);
+                let Some(table) = readings.find_map(|name| map.find_named(&name)) else {
                     continue;
                 };
                 let is_unjudged =
@@ -126,8 +127,11 @@ impl UndoneChanges<'_> {
             live,
         ))
         .await?;
-        if let Some(chosen) = self.chosen.as_mut().filter(|_| sorted.own.count > 0) {
-            (chosen.count, chosen.listed) = (sorted.own.count, sorted.own.listed);
+        if sorted.own.count > 0
+            && let Some(chosen) = &mut self.chosen
+        {
+            chosen.count = sorted.own.count;
+            chosen.listed = sorted.own.listed;
         }
         self.notes.extend(notes);
         Ok(())
