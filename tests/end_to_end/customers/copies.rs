@@ -7,7 +7,7 @@ const SAAS: &str = "
 CREATE ROLE zqx_reporting; CREATE TYPE plan AS ENUM ('free', 'paid');
 CREATE TABLE addresses (id int PRIMARY KEY, street text NOT NULL);
 CREATE TABLE organizations (id int PRIMARY KEY, name varchar(20) NOT NULL UNIQUE, plan plan NOT NULL,
-    address_id int NOT NULL REFERENCES addresses, api_key uuid NOT NULL UNIQUE, admin_notes text DEFAULT 'zqx');
+    address_id int NOT NULL REFERENCES addresses, api_key uuid NOT NULL UNIQUE, admin_notes text);
 CREATE TABLE users (id int PRIMARY KEY, email text NOT NULL CHECK (email LIKE '%@%'), name text NOT NULL, is_admin bool NOT NULL,
     password_hash text NOT NULL, totp_secret text, settings jsonb NOT NULL, current_organization_id int REFERENCES organizations);
 CREATE UNIQUE INDEX ON users (lower(email));
@@ -34,7 +34,7 @@ CREATE TABLE orders (id int PRIMARY KEY, organization_id int NOT NULL REFERENCES
     CHECK (supplier IS NOT NULL));
 GRANT SELECT ON users TO zqx_reporting;
 INSERT INTO addresses VALUES (1, 'Main Street'), (2, 'zqx Street');
-INSERT INTO organizations VALUES (1, 'Acme', 'paid', 1, md5('a')::uuid), (2, 'zqx Rival', 'paid', 2, md5('b')::uuid);
+INSERT INTO organizations VALUES (1, 'Acme', 'paid', 1, md5('a')::uuid, 'zqx'), (2, 'zqx Rival', 'paid', 2, md5('b')::uuid, NULL);
 INSERT INTO users VALUES (1, 'ann@acme.example', 'Ann', false, 'secret-hash', 'secret-totp', '{}', 1),
     (2, 'zqx@rival.example', 'zqx', false, 'zqx', 'zqx', '{\"zqx\": 1}', 2), (3, 'cy@both.example', 'Cy', false, 'zqx-hash', 'zqx', '{}', 2),
     (4, 'zqx@operator.example', 'zqx', true, 'zqx', 'zqx', '{}', NULL);
