@@ -80,11 +80,14 @@ fn a_warning_ends_with_its_cause() {
 
     shop.sql("CREATE TABLE coupons (id int PRIMARY KEY)");
     machine.types("holdfast schedule run shop").assert_ok();
+    // The schedule shows the problem only until the follower's own backup, which may come at once.
+    let newest = "holdfast job list --schedule shop | awk 'NR == 2 { print $1 }'";
     wait_explained("a run of the schedule lacks the table", || {
-        let state = machine
-            .types("holdfast schedule list; holdfast jobs list")
+        let job = machine
+            .types(&format!("holdfast job show $({newest})"))
             .stdout;
-        state.contains("had a problem").then_some(()).ok_or(state)
+        let lacks = job.contains("succeeded") && job.contains("coupons");
+        lacks.then_some(()).ok_or(job)
     });
     shop.sql("GRANT SELECT ON coupons TO backup");
     machine.wait_until_well();

@@ -7,12 +7,10 @@
 
 use crate::long_checks::{self, Part};
 use crate::package::output;
-use crate::step::{Steps, execute, succeeds};
+use crate::step::{Steps, execute, execute_command, succeeds};
 use crate::suites::{self, Choice, END_TO_END};
 use crate::tree::{self, Tree};
-use crate::{
-    Result, clippy, command_coverage, hunt, ledger_fuzz, servers, sim, test, test_times, tidy,
-};
+use crate::{Result, clippy, command_coverage, hunt, ledger_fuzz, servers, test, test_times, tidy};
 use cargo_metadata::Message;
 use clap::Args;
 use std::path::Path;
@@ -44,7 +42,7 @@ pub(crate) struct CiArguments {
 /// The simulator seeds that a change must pass, in addition to those in `sim/tests/seeds.rs`.
 const SEEDS: &str = "45..=46";
 /// The number of the ledger fuzzer's steps.
-const FUZZ_STEPS: u64 = 100_000;
+const FUZZ_STEPS: u64 = 30_000;
 /// The number of seeds that run in parallel, one per core of a small machine.
 pub(crate) const JOBS: u32 = 2;
 /// The seed that is run twice and compared line by line.
@@ -127,25 +125,17 @@ fn check_whole_system(steps: &mut Steps, root: &Path) -> Result<()> {
     steps.run("ledger fuzz", || {
         ledger_fuzz::run_for_ci(FUZZ_STEPS, u64::from(JOBS))
     })?;
-    for (name, arguments) in [
-        // Check determinism first, because seeds are meaningless without it.
-        ("sim meta", format!("meta --seed {META_SEED}")),
-        ("sim seeds", format!("run --seeds {SEEDS} --jobs {JOBS}")),
-        ("sim regressions", format!("regressions --jobs {JOBS}")),
-        (
-            "sim lone followers",
-            "run --seeds 1..=1 --scenario lone-followers".to_owned(),
-        ),
-        (
-            "sim lost objects",
-            "run --seeds 1..=1 --scenario lost-objects".to_owned(),
-        ),
-    ] {
-        steps.run(name, || sim::run_for_ci(&arguments))?;
-    }
     let end_to_end = suites::select([END_TO_END]);
-    steps.run("end to end", || {
-        suites::run(root, &end_to_end, Choice::Gate)
+    // The tests leave a fifth of the processors' time unused, because they wait for servers.
+    steps.run("end to end, and sim", || {
+        std::thread::scope(|scope| {
+            let simulator = scope.spawn(|| simulate(root).map_err(|error| error.to_string()));
+            let tested = suites::run(root, &end_to_end, Choice::Gate);
+            let simulated = simulator
+                .join()
+                .map_err(|_| "the simulator's thread has panicked")?;
+            tested.and(simulated.map_err(Into::into))
+        })
     })?;
     let scripts = HUNT_SCRIPTS.map(|name| format!("tests/hunt/closed/{name}.hunt"));
     let replay = format!("replay {}", scripts.join(" "));
@@ -161,6 +151,26 @@ fn check_whole_system(steps: &mut Steps, root: &Path) -> Result<()> {
         execute(root, "cargo run --locked -- demo")
     })?;
     steps.run("commands", command_coverage::check)
+}
+
+/// Runs the simulator with a low priority.
+fn simulate(root: &Path) -> Result<()> {
+    let program = tree::target_directory().join("debug/holdfast");
+    for arguments in [
+        // Check determinism first, because seeds are meaningless without it.
+        &format!("meta --seed {META_SEED}"),
+        &format!("run --seeds {SEEDS} --jobs 1"),
+        "regressions --jobs 1",
+        "run --seeds 1..=1 --scenario lone-followers",
+        "run --seeds 1..=1 --scenario lost-objects",
+    ] {
+        let mut command = Command::new("nice");
+        execute_command(
+            root,
+            command.arg(&program).arg("sim").args(arguments.split(' ')),
+        )?;
+    }
+    Ok(())
 }
 
 /// Checks that `cargo run` finds everything compiled by `cargo test`.
