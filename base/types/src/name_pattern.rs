@@ -79,6 +79,20 @@ impl FromStr for NamePattern {
     type Err = Fault;
 
     fn from_str(text: &str) -> Result<Self, Fault> {
+        Self::read(text, true)
+    }
+}
+
+impl NamePattern {
+    /// Reads a pattern whose letters stay as they are, as in Prisma's `Task`.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if it is malformed.
+    pub fn as_typed(text: &str) -> Result<Self, Fault> {
+        Self::read(text, false)
+    }
+
+    fn read(text: &str, folds: bool) -> Result<Self, Fault> {
         let wrong = |why: &str, hint: &str| {
             let shown = text.chars().take(100).collect::<String>();
             let what = format!(
@@ -116,6 +130,7 @@ impl FromStr for NamePattern {
                         "use * and ?, give the option more than once, or put the name in double quotes",
                     );
                 }
+                (_, false) if !folds => Symbol::Just(character),
                 (_, false) => {
                     let lower = character.to_lowercase().map(Symbol::Just);
                     if let Some(part) = parts.last_mut() {

@@ -12,8 +12,8 @@ use holdfast_types::{
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::request::ChangeRequest;
-use crate::core::Core;
+use super::request::{ChangeRequest, STORE_SILENCE};
+use crate::core::{Core, bounded_by};
 use crate::encryption::OpenChain;
 use crate::kept_links;
 use crate::stored_location::for_worker;
@@ -110,10 +110,13 @@ pub(crate) struct ChainSearch<'a> {
 impl<'a> ChainSearch<'a> {
     pub(crate) async fn begin(core: &'a Core, request: &'a ChangeRequest) -> Result<Self, Fault> {
         catch_up(core).await?;
-        let store = core.open_existing(&request.collection).await?;
-        let store = store.with_cache(Freshness::Recent);
         let what = format!("reading the chains in {}", request.collection);
-        let mut remaining = core.bounded(what, store.summaries()).await?;
+        let reading = async {
+            let store = core.open_existing(&request.collection).await?;
+            let store = store.with_cache(Freshness::Recent);
+            store.summaries().await.map(|summaries| (store, summaries))
+        };
+        let (store, mut remaining) = bounded_by(STORE_SILENCE, what, Box::pin(reading)).await?;
         if remaining.is_empty() {
             return Err(Fault::not_found(format!(
                 "{} has no backup",

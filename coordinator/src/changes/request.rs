@@ -24,6 +24,9 @@ const MAX_TRANSACTIONS: usize = 10_000;
 /// How long one call works before it returns a continuation. The timeouts of clients are longer.
 const CALL_TIME: Duration = Duration::from_secs(35);
 
+/// A silent store must fail within one call, because the next would only begin to wait again.
+pub(super) const STORE_SILENCE: Duration = CALL_TIME.saturating_sub(Duration::from_secs(10));
+
 /// Makes the calls of one request ask the workers the same.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Continuation {

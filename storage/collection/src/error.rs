@@ -131,7 +131,7 @@ fn fault_of(action: &str, place: &str, meaning: ResponseClass, words: &str) -> F
         ResponseClass::NoBucket => (
             ErrorCode::FailedPrecondition,
             "the bucket or container does not exist",
-            "create the bucket first: Holdfast does not create buckets",
+            "check its name in the URI; for a new collection, create the bucket first, because Holdfast does not",
         ),
         ResponseClass::WrongRegion => (
             ErrorCode::FailedPrecondition,
@@ -153,6 +153,11 @@ fn fault_of(action: &str, place: &str, meaning: ResponseClass, words: &str) -> F
             "the store does not support this operation",
             "",
         ),
+    };
+    let place = if place.is_empty() {
+        "the collection"
+    } else {
+        place
     };
     let mut fault = Fault::new(code, format!("{action} {place}: {what}{words}"));
     if meaning == ResponseClass::Expired {

@@ -97,3 +97,18 @@ fn an_undo_without_a_superuser_says_what_it_cannot_check_or_record() {
         .assert_ok();
     assert_ends(&shop.types(&undo), 0, "nothing to undo");
 }
+
+#[test]
+#[ignore = "long: 25 s"]
+fn a_list_of_changes_gives_up_on_a_silent_store() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = silent.local_addr().expect("an address");
+    let uri = format!(
+        "s3://shop/c?AWS_ACCESS_KEY_ID=k&AWS_SECRET_ACCESS_KEY=s&AWS_ENDPOINT=http://{address}"
+    );
+    let listed = ShopServer::new("SELECT").types(&format!("holdfast changes '{uri}'"));
+    assert!(
+        listed.code != 0 && listed.stderr.contains("did not answer"),
+        "{listed:?}"
+    );
+}

@@ -6,11 +6,12 @@ use holdfast_types::changes::{
     ChangeBucket, ChangeFilter, ChangeList, ChangeScope, ListedTransaction, TransactionSummary,
 };
 use holdfast_types::customer::CustomerChoice;
-use holdfast_types::{Fault, Timestamp};
+use holdfast_types::{Fault, Timestamp, printable};
 use std::cmp::Reverse;
 
 use crate::chains::JoinedHistory;
 use crate::live_database::LiveDatabase;
+use crate::patterns::TablePatterns;
 use crate::row_filter::find_matches;
 use crate::transaction_test::TransactionTest;
 use crate::walk::{HistoryPart, Visitor};
@@ -78,8 +79,32 @@ pub async fn list(
     if misfits.len() == databases.len() {
         list.notes.extend(misfits.pop());
     }
+    if list.transactions.is_empty() {
+        for pattern in &scope.tables {
+            list.notes.extend(describe_unmatched(databases, pattern)?);
+        }
+    }
     list.buckets = timeline.buckets;
     Ok(list)
+}
+
+/// Returns a note if a pattern matches no table that the backups know.
+fn describe_unmatched(
+    databases: &[DatabaseHistory<'_>],
+    pattern: &String,
+) -> Result<Option<String>, Fault> {
+    for history in databases {
+        let joined = JoinedHistory::of(history);
+        let tables = TablePatterns::new(&joined, std::slice::from_ref(pattern))?;
+        let mut layouts = joined.list_layouts();
+        if layouts.any(|layout| tables.has(&layout.qualified_name())) {
+            return Ok(None);
+        }
+    }
+    Ok(Some(format!(
+        "no table of the backups matches {}",
+        printable(pattern)
+    )))
 }
 
 /// Lets only the transactions pass that have changed a row of a customer, and lists what it has deleted.

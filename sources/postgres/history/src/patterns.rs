@@ -18,12 +18,20 @@ pub struct TablePatterns {
 
 impl TablePatterns {
     pub fn new(history: &JoinedHistory<'_>, patterns: &[String]) -> Result<Self, Fault> {
+        let database = &history.last().name;
+        let is_known = |pattern: &NamePattern| {
+            let mut layouts = history.list_layouts();
+            layouts.any(|layout| pattern.matches(&[database, &layout.schema, &layout.name]))
+        };
+        // Lists print `public.Task` without quotes, and people type it so.
+        let read = |text: &String| {
+            let (folded, typed) = (text.parse()?, NamePattern::as_typed(text)?);
+            let is_typed = folded != typed && !is_known(&folded) && is_known(&typed);
+            Ok::<_, Fault>(if is_typed { typed } else { folded })
+        };
         let mut own = Self {
-            database: history.last().name.clone(),
-            patterns: patterns
-                .iter()
-                .map(|pattern| pattern.parse())
-                .collect::<Result<_, _>>()?,
+            database: database.clone(),
+            patterns: patterns.iter().map(read).collect::<Result<_, _>>()?,
             others: BTreeSet::new(),
         };
         let catalogs = history.list_catalogs();

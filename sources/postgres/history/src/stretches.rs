@@ -186,12 +186,9 @@ impl<'a> OwnWindow<'a> {
         while self.commits.start < end {
             let last = segments.partition_point(|id| id.end < end.0);
             let Some(id) = segments.get(last) else { break };
-            let state = SegmentState::including(history.chain.log, history.id, *id, end).await?;
+            let reading = SegmentState::for_logged_commits(history.chain.log, history.id, *id, end);
+            let now = reading.await?.description;
             let previous_end = WalPosition(id.start.min(end.0 - 1));
-            let Some(now) = state.map(|state| state.description) else {
-                end = previous_end;
-                continue;
-            };
             let seen = (
                 now.schema.relations.get(&table).cloned(),
                 now.unusable.get(&table).copied(),

@@ -129,4 +129,20 @@ impl SegmentState {
         }
         Ok(None)
     }
+
+    /// Like [`Self::including`], for a reader of the logged commits before `upto`. None of those can depend on a
+    /// transaction that is still open, so the segment's own definitions do.
+    pub async fn for_logged_commits(
+        log: &dyn LogReader,
+        database: RelationId,
+        segment: SegmentId,
+        upto: WalPosition,
+    ) -> Result<Self, Fault> {
+        if let Some(state) = Self::including(log, database, segment, upto).await? {
+            return Ok(state);
+        }
+        let mut own = Self::read(log, database, segment).await?;
+        own.revive_former(|until| upto <= until.end);
+        Ok(own)
+    }
 }
