@@ -23,6 +23,7 @@ mod notify;
 mod options;
 mod point;
 mod protect;
+mod refresh;
 mod schedule;
 mod short_help;
 mod standby;
@@ -64,6 +65,7 @@ pub use node::{
 pub use notify::{ChannelArgs, NotifyCommand};
 pub use point::{CreatePointArgs, PointCommand};
 pub use protect::{ApplyArgs, ProtectArgs, UnprotectArgs};
+pub use refresh::RefreshArgs;
 pub use schedule::{AlterScheduleArgs, CreateScheduleArgs, ScheduleCommand};
 pub(crate) use short_help::write_short_help;
 pub use standby::{CutoverArgs, StandbyArgs, StandbyCommand};
@@ -136,6 +138,9 @@ pub enum Command {
     /// Restore a server, a database, tables, a customer or a masked copy
     #[command(after_help = help::RESTORE)]
     Restore(RestoreArgs),
+    /// Replace staging with a masked copy, now and every night
+    #[command(after_help = help::REFRESH)]
+    Refresh(Box<RefreshArgs>),
     /// List transactions, or the versions of a row
     #[command(after_help = help::CHANGES)]
     Changes(Box<ChangesArgs>),

@@ -152,6 +152,7 @@ async fn build_request(
         ("for", customer.rows),
         ("links", customer.links),
         ("mask", tables.mask.iter().cloned().collect()),
+        ("mask_secret", tables.mask_secret.iter().cloned().collect()),
         ("exclude_table_data", tables.exclude_table_data.clone()),
         ("exclude_tables", tables.exclude_table.clone()),
         ("exclude_schemas", tables.exclude_schema.clone()),

@@ -26,6 +26,7 @@ mod notify;
 mod point;
 mod protect;
 mod query;
+mod refresh;
 mod restore;
 mod schedule;
 mod sibling_programs;
@@ -71,6 +72,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<Exit, Fau
         Command::Unprotect(arguments) => Box::pin(unprotect::run(context, arguments)).await,
         Command::Backup(arguments) => backup::run(context, arguments).await,
         Command::Restore(arguments) => restore::run(context, arguments).await,
+        Command::Refresh(arguments) => Box::pin(refresh::run(context, *arguments)).await,
         Command::Changes(arguments) => Box::pin(changes::run(context, *arguments)).await,
         Command::Undo(arguments) => Box::pin(undo::run(context, *arguments)).await,
         Command::Query(arguments) => Box::pin(query::run(context, *arguments)).await,

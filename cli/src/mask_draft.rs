@@ -1,9 +1,10 @@
 //! Prints the lines that a mask lacks. A worker refuses such a mask too, but its error has no room for a whole schema.
 
+use futures::TryStreamExt;
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres_local::{Contents, MaskRules, MaskedTables, MissingRules};
-use holdfast_source::{Notes, ShortfallKind};
-use holdfast_types::{Fault, RestoreOptions};
+use holdfast_postgres_local::MissingRules;
+use holdfast_source::{Exporter, Notes, ShortfallKind};
+use holdfast_types::{ExportPart, Fault, RestoreOptions};
 use parking_lot::Mutex;
 use serde_json::json;
 
@@ -11,8 +12,9 @@ use crate::context::Context;
 use crate::export::RemoteExport;
 use crate::output::StepDisplay;
 
-/// The options that decide which tables have rows, and so need rules.
-const EXCLUSIONS: [&str; 4] = [
+/// The mask, and the options that decide which tables have rows and so need rules.
+const DRAFT_OPTIONS: [&str; 5] = [
+    "mask",
     "exclude_databases",
     "exclude_schemas",
     "exclude_tables",
@@ -46,10 +48,9 @@ pub(crate) async fn check_export(
 ) -> Result<(), Fault> {
     let options = request.options.get_or_insert_default();
     let given = options.apply_to(RestoreOptions::default())?;
-    let Some(mask) = given.mask else {
+    if given.mask.is_none() {
         return Ok(());
-    };
-    let rules = MaskRules::parse(&mask)?;
+    }
     // The contents of single tables do not say whose partitions they are.
     if request
         .target
@@ -60,8 +61,8 @@ pub(crate) async fn check_export(
     }
     options
         .given
-        .retain(|option| EXCLUSIONS.contains(&option.name.as_str()));
-    // A draft needs only the definitions.
+        .retain(|option| DRAFT_OPTIONS.contains(&option.name.as_str()));
+    // Any state will do for a draft.
     let lacks = [
         ShortfallKind::Rows,
         ShortfallKind::LastCommits,
@@ -73,29 +74,22 @@ pub(crate) async fn check_export(
         values: given.accept.into_iter().chain(lacks).collect(),
     });
     // The request itself reports why its backup cannot be read.
-    let Ok(contents) = Box::pin(read_contents(context, api, request)).await else {
-        return Ok(());
-    };
-    let tables = MaskedTables::read(
-        contents.tables.iter().map(|table| &table.layout),
-        &contents.archive,
-    );
-    let Some(missing) = MissingRules::find(&rules, &tables) else {
+    let Ok(Some(missing)) = Box::pin(read_missing(context, api, request)).await else {
         return Ok(());
     };
     let view = json!({ "missing_rules": missing.draft });
     context
         .output
         .result(&view, || missing.draft.trim_end().to_owned());
-    let hint = "add the printed lines to the mask, as with `>> FILE`; they are guesses from names and types, so read them";
+    let hint = "add the printed lines to the mask, as with `>> FILE`; read each `keep`";
     Err(missing.refuse().hint(hint))
 }
 
-async fn read_contents(
+async fn read_missing(
     context: &Context,
     api: &dyn ControlApi,
     request: v1::OpenExportRequest,
-) -> Result<Contents, Fault> {
+) -> Result<Option<MissingRules>, Fault> {
     let export = RemoteExport {
         api,
         id: api.open_export(request).await?.export,
@@ -103,8 +97,11 @@ async fn read_contents(
         progress: StepDisplay::new(context.output, "checking the mask"),
         data_time: Mutex::default(),
     };
-    let contents = Contents::fetch(&export).await;
+    let pieces = export
+        .read(ExportPart::MissingRules)
+        .map_ok(|piece| Vec::from(piece.data));
+    let json = pieces.try_concat().await;
     export.progress.finish();
     export.close().await;
-    contents
+    serde_json::from_slice(&json?).map_err(|error| Fault::internal(error.to_string()))
 }

@@ -34,8 +34,8 @@ pub(crate) const MOST_JOBS: u32 = 10_000;
 pub(crate) struct Holdings {
     source: v1::Source,
     schedules: Vec<v1::Schedule>,
-    /// A schedule of another source that restores into this one.
-    tester: Option<v1::Schedule>,
+    /// Why the source must stay: a schedule of another source restores into it.
+    refusal: Option<Fault>,
     jobs: Vec<v1::Job>,
     holds: Vec<v1::Hold>,
     channels: Vec<v1::NotificationChannel>,
@@ -113,13 +113,7 @@ impl Holdings {
     /// Like [`Self::read`], but it refuses a source that another source's schedule needs.
     pub(crate) async fn fetch(api: &dyn ControlApi, name: &str) -> Result<Self, Fault> {
         let holdings = Self::read(api, name).await?;
-        let Some(other) = &holdings.tester else {
-            return Ok(holdings);
-        };
-        let message = format!("schedule {} runs its restore tests on {name}", other.label);
-        let command = typed_line::command(["schedule", "update", &other.label, "--prove-into"]);
-        Err(Fault::precondition(message)
-            .hint(format!("choose another source for them: {command} SOURCE")))
+        holdings.refusal.clone().map_or(Ok(holdings), Err)
     }
 
     pub(crate) async fn read(api: &dyn ControlApi, name: &str) -> Result<Self, Fault> {
@@ -133,11 +127,8 @@ impl Holdings {
             return Err(Fault::not_found(format!("there is no source {name}")).hint(hint));
         };
         let mut schedules = api.list_schedules().await?.schedules;
-        let tests_here = |schedule: &&v1::Schedule| {
-            let test = schedule.restore_test.as_ref();
-            schedule.source != name && test.is_some_and(|test| test.into_source == name)
-        };
-        let tester = schedules.iter().find(tests_here).cloned();
+        let mut others = schedules.iter().filter(|schedule| schedule.source != name);
+        let refusal = others.find_map(|other| explain_use(other, name));
         schedules.retain(|schedule| schedule.source == name);
         let request = v1::ListJobsRequest {
             limit: MOST_JOBS,
@@ -155,7 +146,7 @@ impl Holdings {
         Ok(Self {
             source,
             schedules,
-            tester,
+            refusal,
             jobs,
             holds,
             channels,
@@ -371,4 +362,24 @@ impl Holdings {
 fn is_restore(job: &v1::Job) -> bool {
     let keeps_standby = job.standby.is_some() && !is_promotion(job);
     job.kind() == Some(JobKind::Restore) && job.restore_test_of == 0 && !keeps_standby
+}
+
+/// Says how a schedule uses another source, if it does.
+fn explain_use(schedule: &v1::Schedule, source: &str) -> Option<Fault> {
+    let is_here = |run: &v1::RestoreTest| run.into_source == source;
+    let label = &schedule.label;
+    if schedule.restore_test.as_ref().is_some_and(is_here) {
+        let command = typed_line::command(["schedule", "update", label, "--prove-into"]);
+        let message = format!("schedule {label} runs its restore tests on {source}");
+        Some(
+            Fault::precondition(message)
+                .hint(format!("choose another source for them: {command} SOURCE")),
+        )
+    } else if schedule.refresh.as_ref().is_some_and(is_here) {
+        let message = format!("schedule {label} refreshes a database on {source}");
+        let hint = format!("end that first: holdfast refresh {} --remove", schedule.id);
+        Some(Fault::precondition(message).hint(hint))
+    } else {
+        None
+    }
 }

@@ -149,6 +149,7 @@ fn describe(action: &Action) -> Option<String> {
         | Action::HoldAdvanced { .. }
         | Action::PlanSchedule { .. }
         | Action::RewindSchedule { .. }
+        | Action::Refresh { .. }
         | Action::RememberLogin { .. }
         | Action::FireSchedule { .. }
         | Action::BeginExpiry { .. }

@@ -76,7 +76,8 @@ pub(crate) async fn read(
         Fault::not_found("the export is no longer open: the leader has changed, or it was not read for ten minutes").hint("run the command again")
     };
     let id: Digest = request.export.parse().map_err(|_| is_closed())?;
-    let has_data = part.is_some_and(|part| part != ExportPart::Definitions);
+    let has_data = part
+        .is_some_and(|part| ![ExportPart::Definitions, ExportPart::MissingRules].contains(&part));
     let (spec, was_recorded) = {
         let mut all = term.exports.0.lock();
         let export = all.get_mut(&id).ok_or_else(is_closed)?;

@@ -4,6 +4,7 @@
 pub(crate) mod backup;
 pub(crate) mod copy;
 pub(crate) mod expiry;
+pub(crate) mod refresh;
 pub(crate) mod restore;
 pub(crate) mod restore_test;
 pub(crate) mod standby;

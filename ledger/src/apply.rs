@@ -21,6 +21,7 @@ mod lone_followers;
 mod moves;
 mod notify;
 mod outages;
+mod refresh;
 mod reports;
 mod restore_test;
 mod retention;
@@ -168,6 +169,7 @@ impl<'a> Apply<'a> {
                 result,
             } => self.expiry_begun(*schedule, *due, result),
             Action::RestoreTest { schedule, change } => self.change_restore_test(*schedule, change),
+            Action::Refresh { schedule, change } => self.change_refresh(*schedule, change),
             Action::DropHold { hold } => self.drop_hold(*hold),
             Action::CreateSchedule {
                 schedule,

@@ -17,6 +17,7 @@ use crate::audit::AuditEntry;
 use crate::job_body::ExpiredChain;
 use crate::keep::LastExpiry;
 use crate::notify::NotifyChange;
+use crate::refresh::RefreshChange;
 use crate::restore_test::RestoreTestChange;
 use crate::trend::TrendDay;
 
@@ -397,6 +398,11 @@ pub enum Action {
         address: String,
         login: LoginStrength,
     },
+    /// Makes the refresh of a schedule or pair due, or records that it was started.
+    Refresh {
+        schedule: ScheduleId,
+        change: RefreshChange,
+    },
 }
 
 impl Action {
@@ -410,7 +416,7 @@ impl Action {
             Self::AlterSchedule { change, .. } => {
                 change.options.as_ref().is_some_and(BackupOptions::is_new)
             }
-            Self::RememberLogin { .. } => true,
+            Self::RememberLogin { .. } | Self::Refresh { .. } => true,
             _ => false,
         }
     }

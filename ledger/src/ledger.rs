@@ -20,6 +20,7 @@ use crate::job::Job;
 use crate::keep::KeepRecord;
 use crate::notify::NotifyState;
 use crate::outcome::Outcome;
+use crate::refresh::RefreshRecord;
 use crate::restore_test::RestoreTestRecord;
 use crate::schedule::ScheduleRecord;
 use crate::settings::Settings;
@@ -68,6 +69,8 @@ pub struct Ledger {
     pub(crate) keeps: BTreeMap<ScheduleId, KeepRecord>,
     /// The restore tests, keyed by full schedule.
     pub(crate) restore_tests: BTreeMap<ScheduleId, RestoreTestRecord>,
+    /// The refreshes, keyed by full schedule.
+    pub(crate) refreshes: BTreeMap<ScheduleId, RefreshRecord>,
     /// The jobs that may have a pending effect or hold a lease: live jobs, and terminal jobs with
     /// clean-up pending. This derived index keeps the thousands of jobs retained for display from
     /// costing time.

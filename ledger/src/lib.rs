@@ -47,6 +47,7 @@ mod outcome;
 mod pending;
 mod progress;
 mod queries;
+mod refresh;
 mod restore_test;
 mod schedule;
 mod secrets;
@@ -83,6 +84,7 @@ pub use notify::{
 pub use outage::Outage;
 pub use outcome::{Outcome, ReportOutcome};
 pub use progress::{JobProgress, MemberProgress, RunningTask, StarvedMember};
+pub use refresh::{RefreshChange, RefreshRecord};
 pub use restore_test::{
     RestoreTestChange, RestoreTestRecord, RestoreTestResult, TestedRestore, TestedSample,
     UnstartedTest,

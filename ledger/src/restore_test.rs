@@ -147,13 +147,12 @@ impl Job {
     /// For the job of a restore test, returns the full schedule whose backup it restores.
     #[must_use]
     pub fn restore_test_of(&self) -> Option<ScheduleId> {
-        let key = self
-            .request()
-            .filter(|_| self.spec.counts_as_restore_test())?;
-        key.schedule()
+        self.spec
+            .is_restore_test()
+            .then(|| self.request()?.schedule())?
     }
 
-    /// Returns the result of a restore test's job, which has ended at the given time.
+    /// Returns the result of a restore test's or a refresh's job, which has ended at the given time.
     #[must_use]
     pub fn restore_test_result(&self, finished_at: Timestamp) -> Option<RestoreTestResult> {
         let JobSpec::Restore(spec) = self.spec.as_ref() else {

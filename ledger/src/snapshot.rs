@@ -77,11 +77,12 @@ enum Tag {
     RestoreTests = 22,
     Trends = 23,
     Acknowledgements = 24,
+    Refreshes = 25,
 }
 
 impl Tag {
     /// Every tag, with its name in errors.
-    const ALL: [(Self, &str); 24] = [
+    const ALL: [(Self, &str); 25] = [
         (Self::Head, "head"),
         (Self::Sources, "sources"),
         (Self::Workers, "workers"),
@@ -105,6 +106,7 @@ impl Tag {
         (Self::Notifications, "notifications"),
         (Self::RestoreTests, "restore tests"),
         (Self::Trends, "daily figures"),
+        (Self::Refreshes, "refreshes"),
         (Self::Acknowledgements, "acknowledged warnings"),
     ];
 

@@ -1,5 +1,7 @@
 //! Restores and exports with `--mask`.
 
+mod drafts;
+
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_test_application::Application;
 use holdfast_tests::{Process, ShopServer, TestDirectory, assert_ends, eventually, type_line};
@@ -74,7 +76,7 @@ async fn no_marker_reaches_the_target_even_after_a_kill() {
 
     let facts = "SELECT count(*), count(DISTINCT users.pin), (SELECT count(*) FROM logins), current_setting('work_mem'),
         bool_and(shout = upper(login) AND email::text LIKE '%@example.invalid' AND profile ? 'a' AND mood = 'sad'
-            AND phone <> 7391582000 + users.id AND lucky <> ARRAY[[7391582, -users.id]]::int8[] AND home IS NULL)
+            AND phone <> 7391582000 + users.id AND lucky <> ARRAY[[7391582, -users.id]]::int8[] AND home[0] <> 7391582)
         FROM letters JOIN users ON email = sender;
         SELECT DISTINCT code, pin, salary, weight, born, woke, seen = '2001-02-03 03:05:06Z', photo, ip, aliases, profile, mood
         FROM constants";
@@ -105,7 +107,7 @@ async fn no_marker_reaches_the_target_even_after_a_kill() {
 }
 
 const SHOP: &str = "
-CREATE TABLE users (id serial PRIMARY KEY, email text UNIQUE, state text CHECK (state IN ('new', 'old')), home point);
+CREATE TABLE users (id serial PRIMARY KEY, email text UNIQUE, state text CHECK (state IN ('new', 'old')), home circle);
 CREATE TABLE orders (id int PRIMARY KEY, email text REFERENCES users (email), note text NOT NULL CHECK (note LIKE 'for %'));
 INSERT INTO users VALUES (1, 'ada@x.org', 'new'), (2, 'bob@x.org', 'old');
 INSERT INTO orders VALUES (1, 'ada@x.org', 'for Ada'), (2, 'bob@x.org', 'for Bob')";
@@ -129,7 +131,10 @@ fn a_mask_that_does_not_fit_is_refused_and_staging_keeps_its_settings() {
             "[users]\nset = { email = 'x' }",
             "its values must be unique",
         ),
-        ("[users]\nscramble = ['home']", "type point has no scramble"),
+        (
+            "[users]\nscramble = ['home']",
+            "type circle has no scramble",
+        ),
         ("[users]\nscramble = ['id']", "its sequence"),
         ("[orders]\nnull = ['note']", "it is NOT NULL"),
         (
@@ -178,8 +183,8 @@ fn a_mask_that_does_not_fit_is_refused_and_staging_keeps_its_settings() {
     }
     let violating = restore("", "--to $SERVER/staging");
     for words in [
-        "public.orders.note (scramble)",
-        "give its columns rules whose values it accepts",
+        "the mask of note gives values",
+        "give those columns rules whose values it accepts",
     ] {
         assert_ends(&violating, 4, words);
     }
@@ -248,7 +253,7 @@ fn secret_keys_are_masked_and_a_copy_that_lacks_rows_is_refused() {
     let restore = "holdfast restore ./c --mask mask.toml --to $SERVER/staging --replace";
     let draft = shop.types(&format!("touch mask.toml; {restore} --dry-run"));
     for words in [
-        r#"scramble = ["token"]"#,
+        r#"scramble = ["token"]  # a UUID"#,
         r#"scramble = ["national_id"]"#,
         r#"keep = ["key", "value"]"#,
     ] {

@@ -24,7 +24,7 @@ until curl -sf --noproxy '*' --aws-sigv4 aws:amz:us-east-1:s3 -u k:s -H 'x-amz-c
   -X PUT http://127.0.0.1:8333/backups; do sleep 1; done
 export SSL_CERT_FILE=$work/cert.pem
 in_bucket() { echo "s3://backups/$1?AWS_ACCESS_KEY_ID=k&AWS_SECRET_ACCESS_KEY=s&AWS_ENDPOINT=https://localhost:9443"; }
-in_directory() { echo "stored/$1"; }
+in_directory() { echo "$work/stored/$1"; }
 
 echo 'only a benchmark' >passphrase
 key=(--passphrase-file passphrase)
@@ -73,6 +73,23 @@ for place in bucket directory; do
   measure "verify, $place" "$holdfast" verify "${chain[@]}"
   measure "copy, $place" "$holdfast" copy "$(in_$place chain)" "$(in_$place second)"
 done
+
+# A cluster keeps what it has read, so each place gets a new one. The command line reaches it by gRPC.
+for place in bucket directory; do
+  "$holdfast" start --single --secure=false --sql-trust-loopback --sql-addr 127.0.0.1:7432 --data-dir "cluster-$place" \
+    >cluster.log 2>&1 & disown
+  client=(env HOLDFAST_COORDINATOR=127.0.0.1:7420 "$holdfast")
+  until "${client[@]}" source add shop $shop >last.log 2>&1; do sleep 1; done
+  uri=$(in_$place chain) sql=(psql -X -v ON_ERROR_STOP=1 postgres://127.0.0.1:7432 -c)
+  with="WITH encryption_passphrase = '$(cat passphrase)'"
+  measure "changes in SQL, $place" "${sql[@]}" "SHOW CHANGES IN '$uri' $with, largest"
+  measure "plan in SQL, $place" "${sql[@]}" "UNDO TRANSACTION $transaction IN '$uri' INTO SOURCE shop DRY RUN $with"
+  measure "layers in SQL, $place" "${sql[@]}" "SHOW BACKUP FROM LATEST IN '$uri' $with"
+  measure "changes by gRPC, $place" "${client[@]}" changes "$uri" "${key[@]}" --largest
+  measure "plan by gRPC, $place" "${client[@]}" undo "$uri" "${key[@]}" --transaction "$transaction" --to shop
+  pkill -f 'start --single' && sleep 2
+done
+commands+=('changes in SQL' 'plan in SQL' 'layers in SQL' 'changes by gRPC' 'plan by gRPC')
 
 for command in 'full' 'its restore' "${commands[@]}"; do compare "$command, bucket" "$command, directory"; done
 compare 'restore, directory' 'its restore, directory'

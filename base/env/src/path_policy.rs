@@ -98,7 +98,7 @@ impl PathPolicy {
             ))
             .hint(format!(
                 "start every process that needs this path with {} {value}, or add it to that key \
-                 of its configuration file",
+                 of its configuration file; a command with --local needs no cluster",
                 usage.flag()
             ))
         })

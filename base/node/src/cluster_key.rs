@@ -9,6 +9,7 @@
 //! While the key is being changed, the file holds several. The current one seals, and all open.
 
 use holdfast_env::{Disk, Entropy};
+use holdfast_types::mask::MaskSecret;
 use holdfast_types::{ErrorCode, Fault, KeyId, ScramVerifier, SealPurpose, SealedBytes, UserName};
 use parking_lot::{RwLock, RwLockReadGuard};
 use std::sync::Arc;
@@ -22,6 +23,7 @@ const SECRET_PURPOSE: &[u8] = b"holdfast credential v1 for ";
 const SCHEDULE_PURPOSE: &[u8] = b"holdfast keys of a schedule v1";
 const DATA_KEY_PURPOSE: &[u8] = b"holdfast data key v1 of chain key ";
 const VERIFIER_PURPOSE: &[u8] = b"holdfast password verifier v1 of user ";
+const MASK_PURPOSE: &[u8] = b"holdfast masks of ";
 const NOBODY_PURPOSE: &[u8] = b"holdfast salt of a user who is not there v1 ";
 const AUTHORITY_PURPOSES: [&[u8]; 2] = [
     b"holdfast certificate authority v1, first half",
@@ -356,6 +358,13 @@ impl ClusterKey {
     ) -> Result<ScramVerifier, Fault> {
         let opened = self.open(&SealPurpose::Verifier(user.clone()), sealed)?;
         String::from_utf8_lossy(&opened).parse()
+    }
+
+    /// Returns the secret of a source's masks, which lasts as long as the key.
+    #[must_use]
+    pub fn derive_mask_secret(&self, source: &str) -> MaskSecret {
+        let purpose = [MASK_PURPOSE, source.as_bytes()].concat();
+        MaskSecret::derive(&self.keys().file.current().mark(&purpose))
     }
 
     /// What a client is told of a user who is not there: the same on every coordinator for as long

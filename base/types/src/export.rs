@@ -26,6 +26,8 @@ pub enum ExportPart {
     Rows(u32),
     /// Its large objects.
     LargeObjects,
+    /// The columns that its mask has no rule for, with a draft of their rules.
+    MissingRules,
 }
 
 impl ExportPart {
@@ -47,6 +49,7 @@ impl ExportPart {
             Self::Definitions,
             Self::Rows(table),
             Self::LargeObjects,
+            Self::MissingRules,
         ]);
         all.find(|part| part.name() == name).ok_or_else(|| {
             Fault::invalid(format!("an export has no part \"{}\"", name.escape_debug()))
@@ -63,6 +66,7 @@ impl ExportPart {
             Self::Definitions => "definitions",
             Self::Rows(_) => "rows",
             Self::LargeObjects => "large-objects",
+            Self::MissingRules => "missing-rules",
         }
     }
 }

@@ -252,6 +252,8 @@ const RUN: &str = "schedule-";
 const EXPIRY: &str = "-expiry-";
 /// The marker in the keys of restore tests.
 const TEST: &str = "-test-";
+/// The marker in the keys of refreshes.
+const REFRESH: &str = "-refresh-";
 /// The suffix in the key of a chain's last incremental.
 const LAST: &str = "-last";
 
@@ -273,6 +275,12 @@ impl RequestKey {
     #[must_use]
     pub fn of_restore_test(schedule: ScheduleId, due: Timestamp) -> Self {
         Self(format!("{RUN}{schedule}{TEST}{}", due.as_micros()))
+    }
+
+    /// Returns the key of a full schedule's refresh that was due at `due`.
+    #[must_use]
+    pub fn of_refresh(schedule: ScheduleId, due: Timestamp) -> Self {
+        Self(format!("{RUN}{schedule}{REFRESH}{}", due.as_micros()))
     }
 
     /// Returns the key of a chain's last incremental, which a schedule takes because `full`

@@ -23,6 +23,9 @@ use crate::source_kind::SourceKind;
 use crate::stored_job::StoredOptions;
 use crate::units::Millis;
 
+/// Whoever guesses the secret of a mask can turn short values back.
+const MIN_SECRET_LENGTH: usize = 16;
+
 options! {
     /// What the user asks of a backup, or of a schedule and its backups.
     #[derive(Serialize, Deserialize)]
@@ -115,6 +118,8 @@ options! {
         keep_logins: bool as Switch {},
         /// PostgreSQL: mask the rows by these rules; each column needs one, and an empty file gives a draft
         mask: Option<String> as Mask {},
+        /// PostgreSQL: derive the masks from the secret in this file, so that each run gives the same ones
+        mask_secret: String as Document { check: check_secret },
         /// PostgreSQL: run this SQL in the restored database, before that takes its name
         run_sql: String as Document {},
         /// Go on in spite of a shortfall, by the name that the refusal gives it
@@ -194,7 +199,7 @@ options! {
             name: "for",
             value_name: "TABLE=KEY",
             is_filter: true,
-            check: |rows| Customer { rows: rows.to_vec(), links: Vec::new() }.read().map(drop),
+            check: check_customer,
         },
         /// PostgreSQL: add a link to such a row, as in audits.subject=users, or stop one
         #[serde(skip_serializing_if = "is_default")]
@@ -202,26 +207,71 @@ options! {
             flag: Some("link"),
             value_name: "LINK",
             is_filter: true,
-            check: |links| Customer { rows: Vec::new(), links: links.to_vec() }.read().map(drop),
+            check: check_link_list,
         },
     }
 }
 
 options! {
-    /// Makes a schedule's restore test replace a database of the scratch source with a masked copy.
-    #[derive(Serialize, Deserialize)]
+    /// Makes a schedule replace a database of another source with a masked copy, again and again.
     pub struct Refresh {
-        /// PostgreSQL: a schedule's restore tests replace this database of their scratch source with a masked copy
-        database: String as Line { name: "refresh", needs_schedule: true },
+        /// PostgreSQL: replace this database of another source with a masked copy, at once and then regularly
+        database: String as Line { name: "refresh", value_name: "DATABASE", needs_schedule: true },
+        /// PostgreSQL: the source of that database; by default, the one that is named for restore tests
+        into: String as Line { name: "refresh_into", value_name: "SOURCE", needs_schedule: true },
+        /// PostgreSQL: when to refresh it, such as '0 4 * * *'; by default, daily
+        recurring: String as Line { name: "refresh_recurring", value_name: "CRON", needs_schedule: true },
         /// PostgreSQL: the rules that mask such a copy
         mask: String as Document { name: "refresh_mask", needs_schedule: true },
         /// PostgreSQL: the SQL that runs in such a copy, before that takes its name
         sql: String as Document { name: "refresh_sql", needs_schedule: true },
+        /// PostgreSQL: such a copy has only a row and all that belongs to it, such as organizations=42
+        customer: Vec<String> as Texts {
+            name: "refresh_for",
+            value_name: "TABLE=KEY",
+            needs_schedule: true,
+            check: check_customer,
+        },
+        /// PostgreSQL: add a link to such a row, or stop one
+        links: Vec<String> as Texts { name: "refresh_link", value_name: "LINK", needs_schedule: true, check: check_link_list },
+        /// PostgreSQL: make such a copy in spite of a shortfall
+        accept: Vec<String> as Texts { name: "refresh_accept", value_name: "NAME", needs_schedule: true, check: check_names },
+        /// PostgreSQL: such a copy lacks the rows of the tables that match
+        table_data: Vec<String> as Texts { name: "refresh_exclude_table_data", needs_schedule: true, check: check_tables },
+        /// PostgreSQL: derive its masks from the cluster key, so that each refresh gives the same ones
+        same_masks: bool as Switch { name: "refresh_same_masks", needs_schedule: true },
     }
 }
 
 fn check_tables(patterns: &[String]) -> Result<(), Fault> {
     read_patterns(patterns, 3, "tables").map(drop)
+}
+
+fn check_secret(texts: &[String]) -> Result<(), Fault> {
+    if texts
+        .iter()
+        .any(|text| text.trim().len() < MIN_SECRET_LENGTH)
+    {
+        let message = format!("a secret needs at least {MIN_SECRET_LENGTH} characters");
+        return Err(Fault::invalid(message).hint("make one with `openssl rand -hex 32`"));
+    }
+    Ok(())
+}
+
+fn check_link_list(links: &[String]) -> Result<(), Fault> {
+    let customer = Customer {
+        rows: Vec::new(),
+        links: links.to_vec(),
+    };
+    customer.read().map(drop)
+}
+
+fn check_customer(rows: &[String]) -> Result<(), Fault> {
+    let customer = Customer {
+        rows: rows.to_vec(),
+        links: Vec::new(),
+    };
+    customer.read().map(drop)
 }
 
 fn check_links(files: &[String]) -> Result<(), Fault> {
@@ -271,6 +321,24 @@ impl RestoreOptions {
 }
 
 impl Refresh {
+    /// Returns the options of its restore.
+    #[must_use]
+    pub fn make_options(&self) -> RestoreOptions {
+        let mut options = RestoreOptions::default();
+        // The other server keeps its own logins.
+        options.rights.skip_missing_roles = true;
+        options.replace = true;
+        options.mask = Some(self.mask.clone());
+        options.run_sql.clone_from(&self.sql);
+        options.customer.rows.clone_from(&self.customer);
+        if !self.customer.is_empty() {
+            options.customer.links.clone_from(&self.links);
+        }
+        options.accept.clone_from(&self.accept);
+        options.exclude.table_data.clone_from(&self.table_data);
+        options
+    }
+
     /// Returns whether none of its options is set.
     #[must_use]
     pub fn is_empty(&self) -> bool {

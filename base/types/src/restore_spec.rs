@@ -12,7 +12,7 @@ use crate::layer_path::LayerPath;
 use crate::locality::Locality;
 use crate::log::LogPoint;
 use crate::mask::MaskSecret;
-use crate::options::{Refresh, RestoreOptions, Rights};
+use crate::options::{RestoreOptions, Rights};
 use crate::position::Position;
 use crate::scratch_mark::ScratchMark;
 use crate::source::{DatabaseName, MemberRecord, TableName, Target};
@@ -87,10 +87,10 @@ pub enum RestoreJob {
     },
     /// It replaces a database with a masked copy.
     Refresh {
-        /// The schedule's refresh.
-        refresh: Refresh,
-        /// The schedule's limit of an outage.
-        give_up_after: Option<Millis>,
+        /// The database that it replaces.
+        database: String,
+        /// Those that the schedule's refresh has made.
+        options: Box<RestoreOptions>,
     },
     /// It creates nothing, and sets rows of the live database back.
     Undo {
@@ -164,7 +164,9 @@ impl RestoreSpec {
     pub fn options(&self) -> RestoreOptions {
         let mut options = RestoreOptions::default();
         match &self.job {
-            RestoreJob::Restore(own) => options.clone_from(own),
+            RestoreJob::Restore(own) | RestoreJob::Refresh { options: own, .. } => {
+                options.clone_from(own)
+            }
             RestoreJob::Test { give_up_after, .. } => {
                 options.give_up_after = *give_up_after;
                 if self.kind.descriptor().has_definitions {
@@ -174,17 +176,6 @@ impl RestoreSpec {
                     options.skip_missing_foreign_keys = is_of_tables;
                     options.skip_missing_sequence_owners = is_of_tables;
                 }
-            }
-            RestoreJob::Refresh {
-                refresh,
-                give_up_after,
-            } => {
-                options.give_up_after = *give_up_after;
-                // The other server keeps its own logins.
-                options.rights.skip_missing_roles = true;
-                options.replace = true;
-                options.mask = Some(refresh.mask.clone());
-                options.run_sql.clone_from(&refresh.sql);
             }
             RestoreJob::Undo { undo, accept } => {
                 options.customer.clone_from(&undo.customer);

@@ -254,15 +254,6 @@ impl JobSpec {
         matches!(self.restore_job(), Some(RestoreJob::Test { .. }))
     }
 
-    /// Returns whether the job's result is that of a restore test. Unlike a test, a refresh keeps its database.
-    #[must_use]
-    pub fn counts_as_restore_test(&self) -> bool {
-        matches!(
-            self.restore_job(),
-            Some(RestoreJob::Test { .. } | RestoreJob::Refresh { .. })
-        )
-    }
-
     /// Returns the recovery point of a backup's or a follower's chain.
     #[must_use]
     pub fn recovery_point(&self) -> Option<Millis> {

@@ -17,7 +17,7 @@ use crate::copy::CopySpec;
 use crate::error::Fault;
 use crate::log::LogPoint;
 use crate::mask::MaskSecret;
-use crate::options::{BackupOptions, Customer, Options, Refresh};
+use crate::options::{BackupOptions, Customer, Options};
 use crate::scratch_mark::ScratchMark;
 use crate::source::TableName;
 use crate::spec::{BackupSpec, ExpireSpec, JobSpec, VerifySpec};
@@ -86,12 +86,19 @@ enum StoredOption {
     Customer(Customer),
     Mask(StoredMask),
     RunSql(String),
-    Refresh(Refresh),
+    Refresh(StoredRefresh),
     Accept(Vec<String>),
     OldServer(Box<OldServer>),
     PrivateServer,
     /// Any other option: its name and its values.
     Named(String, Vec<String>),
+}
+
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+struct StoredRefresh {
+    database: String,
+    mask: String,
+    sql: String,
 }
 
 #[derive(Serialize, Deserialize)]

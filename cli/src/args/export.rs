@@ -6,7 +6,7 @@ use super::choice::CollectionChoice;
 use super::customer::CustomerArgs;
 use super::member::RawAddress;
 use super::times::{self, RestoreTime};
-use crate::text_file::read_mask;
+use crate::text_file::{read_document, read_mask};
 
 /// Selects a state of one database.
 #[derive(Debug, Args)]
@@ -56,6 +56,9 @@ pub struct TableChoice {
     /// Mask the rows by these rules; each column needs one, and an empty file gives a draft
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, value_parser = read_mask)]
     pub mask: Option<String>,
+    /// Derive the masks from the secret in this file, so that each run gives the same ones
+    #[arg(long, value_name = "FILE", requires = "mask", value_hint = ValueHint::FilePath, value_parser = read_document)]
+    pub mask_secret: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

@@ -23,6 +23,7 @@ const GROUPS: [(&str, &[&str]); 2] = [
             "apply",
             "backup",
             "restore",
+            "refresh",
             "standby",
             "changes",
             "undo",
@@ -33,7 +34,6 @@ const GROUPS: [(&str, &[&str]); 2] = [
             "backups",
             "verify",
             "point",
-            "keys",
         ],
     ),
     (
@@ -68,7 +68,8 @@ const ACCESS: [&str; 9] = [
 /// The commands for the processes of a cluster. They share a line too.
 const PROCESSES: [&str; 6] = ["config", "init", "cert", "member", "worker", "setting"];
 /// So do those that few need.
-const OTHER: [&str; 9] = [
+const OTHER: [&str; 10] = [
+    "keys",
     "fleet",
     "hold",
     "demo",
@@ -238,6 +239,13 @@ pub(super) const VERIFY: &str = "\
 Examples:
   holdfast verify shop
   holdfast verify /backups/shop --subdir LATEST --check-files";
+
+pub(super) const REFRESH: &str = "\
+Examples:
+  holdfast refresh shop --to postgres://admin@staging/shop --mask mask.toml
+  holdfast refresh shop --mask mask.toml
+  holdfast refresh shop
+  holdfast refresh shop --remove";
 
 pub(super) const STANDBY: &str = "\
 Examples:
@@ -437,6 +445,7 @@ mod tests {
             STANDBY,
             APPLY,
             FLEET,
+            REFRESH,
             START_PROCESS,
         ];
         // A mask is read while the line is parsed.

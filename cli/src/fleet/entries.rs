@@ -94,13 +94,20 @@ pub(super) struct ScheduleEntry {
     pub(super) options: Option<toml::Table>,
 }
 
-/// The masked copy that a schedule's restore tests refresh. `mask` and `sql` name files.
+/// The masked copy that a schedule refreshes. `mask` and `sql` name files.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RefreshEntry {
     pub(super) database: Option<String>,
+    pub(super) into: Option<String>,
+    pub(super) recurring: Option<String>,
     pub(super) mask: Option<String>,
     pub(super) sql: Option<String>,
+    pub(super) r#for: Option<List<String>>,
+    pub(super) link: Option<List<String>>,
+    pub(super) accept: Option<List<String>>,
+    pub(super) exclude_table_data: Option<List<String>>,
+    pub(super) same_masks: Option<bool>,
 }
 
 /// A schedule's second collection.

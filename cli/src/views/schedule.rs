@@ -147,6 +147,7 @@ impl ScheduleView {
         let keys = keys.map(keys_text).unwrap_or_default();
         let options = v1::JobOptions::read::<BackupOptions>(self.0.options.as_ref());
         let test = self.0.restore_test.clone().unwrap_or_default();
+        let refresh = self.0.refresh.clone().unwrap_or_default();
         let error = test.last.as_ref().and_then(|last| last.error.as_ref());
         let error = error.map(|error| error.message.clone());
         let earlier_pass = if test.last.as_ref().is_some_and(|last| !last.passed) {
@@ -211,13 +212,39 @@ impl ScheduleView {
             ("overdue since", self.0.overdue_since.clone()),
             ("running", self.running()),
             ("restore test", test.recurrence.clone()),
-            ("tested on", test.into_source.clone()),
+            (
+                "tested on",
+                if test.into_source == refresh.into_source {
+                    String::new()
+                } else {
+                    test.into_source.clone()
+                },
+            ),
             ("next test", test.next_run.clone()),
             ("test overdue", test.overdue_since.clone()),
             ("test running", nonzero(test.running)),
             ("last test", result(test.last.as_ref()).unwrap_or_default()),
             ("test error", error.unwrap_or_default()),
             ("last pass", result(earlier_pass).unwrap_or_default()),
+            ("refresh", refresh.recurrence.clone()),
+            ("refreshed on", refresh.into_source.clone()),
+            ("next refresh", refresh.next_run.clone()),
+            ("refresh running", nonzero(refresh.running)),
+            (
+                "staging as of",
+                refresh
+                    .last_pass
+                    .map(|pass| pass.backup_end)
+                    .unwrap_or_default(),
+            ),
+            (
+                "refresh error",
+                refresh
+                    .last
+                    .and_then(|last| last.error)
+                    .map(|error| error.message)
+                    .unwrap_or_default(),
+            ),
         ])
         .trim_end()
         .to_owned()

@@ -486,7 +486,7 @@ impl ControlApi for Guard {
         request: v1::ControlScheduleRequest,
     ) -> Result<v1::ControlScheduleResponse, Fault> {
         let need = match request.verb.as_str() {
-            "pause" | "pause-for-upgrade" | "resume" | "run" | "test" => {
+            "pause" | "pause-for-upgrade" | "resume" | "run" | "test" | "refresh" => {
                 RunSchedule(request.schedule)
             }
             _ => ChangeSchedule(request.schedule),

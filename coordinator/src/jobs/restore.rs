@@ -35,7 +35,7 @@ use self::newest_state::{find_current_chain, open_own_chains};
 use self::read_chain::find_chain;
 pub(crate) use self::request::StateUse;
 use self::request::{RestoreRequest, check_kind, read};
-pub(crate) use self::scratch::{ScratchRestore, submit_scratch_restore};
+pub(crate) use self::scratch::{ScratchPurpose, ScratchRestore, submit_scratch_restore};
 use self::shortfalls::{describe_losses, find_shortfalls};
 use super::undo::resolve_side;
 use crate::access::call;
@@ -237,9 +237,14 @@ fn resolve_in(
         options
             .customer
             .add_kept_links(&kept_links::find(core, chain));
+        // A job's options are shown to viewers.
+        options.mask_secret.clear();
     }
     if parsed.options.mask.is_some() {
-        spec.resolved.mask_secret = Some(draw_mask_secret(core));
+        spec.resolved.mask_secret = Some(match parsed.options.mask_secret.trim() {
+            "" => draw_mask_secret(core),
+            given => MaskSecret::derive(given.as_bytes()),
+        });
     }
     Ok(RestoreSpec {
         encryption,

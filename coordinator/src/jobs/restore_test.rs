@@ -3,7 +3,6 @@
 pub(crate) mod clock;
 pub(crate) mod recorder;
 mod records;
-pub(crate) mod refresh;
 mod sample;
 
 use holdfast_client::Cron;
@@ -17,7 +16,7 @@ use crate::access::call;
 use crate::schedule::create::next_of;
 
 /// How long a due test may take to start. It exceeds the time for which a submission is retried.
-const GRACE: Millis = Millis(15 * 60_000);
+pub(super) const GRACE: Millis = Millis(15 * 60_000);
 
 /// The requested settings of a restore test. `None` leaves one unchanged.
 pub(crate) struct RestoreTestOptions<'a> {
@@ -89,7 +88,7 @@ impl RestoreTestOptions<'_> {
 }
 
 /// Parses a cadence, whose keywords need no `@`. Returns `None` for `never` and for an empty text.
-fn read_cadence(text: &str) -> Result<Option<Cron>, Fault> {
+pub(super) fn read_cadence(text: &str) -> Result<Option<Cron>, Fault> {
     let text = text.trim();
     if text.is_empty() || text.eq_ignore_ascii_case("never") {
         return Ok(None);
@@ -104,7 +103,7 @@ fn read_cadence(text: &str) -> Result<Option<Cron>, Fault> {
 }
 
 /// Checks that `into` could receive a backup of `source`.
-fn check_scratch_source(
+pub(super) fn check_scratch_source(
     ledger: &Ledger,
     source: &SourceName,
     into: &SourceName,
@@ -152,7 +151,7 @@ pub(crate) fn view(
     })
 }
 
-fn result_view(result: &RestoreTestResult) -> v1::RestoreTestResult {
+pub(super) fn result_view(result: &RestoreTestResult) -> v1::RestoreTestResult {
     let view = v1::RestoreTestResult {
         passed: result.is_pass(),
         finished: result.finished_at.to_string(),

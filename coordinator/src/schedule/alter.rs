@@ -18,8 +18,8 @@ use crate::access::call;
 use crate::encryption::for_schedule;
 use crate::jobs::copy::settings;
 use crate::jobs::expiry::record_retention;
+use crate::jobs::refresh::check_refresh;
 use crate::jobs::restore_test::RestoreTestOptions;
-use crate::jobs::restore_test::refresh::check_refresh;
 use crate::submit;
 
 /// Changes a schedule, including the settings that it shares with its pair.
@@ -145,9 +145,14 @@ pub(crate) async fn alter(
         .options
         .as_ref()
         .map_or(old_refresh, |options| &options.refresh);
-    if refresh != old_refresh || matches!(test, Some(RestoreTestChange::Set { .. })) {
+    // A refresh decrypts the backups too.
+    if refresh != old_refresh && !refresh.is_empty() && full.template.keys.is_some() {
+        call::check_schedule_keys(&full.template.source)?;
+    }
+    if refresh != old_refresh || test.is_some() {
         core.replica.read(|ledger| {
             check_refresh(
+                ledger,
                 refresh,
                 &full.template,
                 ledger.restore_test(full.id),

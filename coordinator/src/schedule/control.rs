@@ -1,7 +1,7 @@
 //! Pausing, resuming, running and dropping schedules, and running their restore tests.
 
 use holdfast_client::Cron;
-use holdfast_ledger::{Action, Ledger, Outcome, RestoreTestChange};
+use holdfast_ledger::{Action, Ledger, Outcome, RefreshChange, RestoreTestChange};
 use holdfast_proto::v1;
 use holdfast_types::{Fault, ScheduleId, ScheduleVerb};
 use std::time::Duration;
@@ -53,12 +53,16 @@ pub(crate) async fn control(
             schedule: id,
             change: RestoreTestChange::RunNow,
         },
+        "refresh" => Action::Refresh {
+            schedule: id,
+            change: RefreshChange::RunNow,
+        },
         other => {
             return Err(Fault::invalid(format!(
                 "\"{}\" is not a valid action for a schedule",
                 other.escape_debug()
             ))
-            .hint("use pause, resume, run, drop or test"));
+            .hint("use pause, resume, run, drop, test or refresh"));
         }
     };
     let before = views_of(core, &[id]).await.into_iter().next();

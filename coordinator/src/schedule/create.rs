@@ -16,8 +16,8 @@ use crate::Coordinator;
 use crate::core::Core;
 use crate::jobs::copy::settings;
 use crate::jobs::expiry::EarlierChains;
+use crate::jobs::refresh::check_refresh;
 use crate::jobs::restore_test::RestoreTestOptions;
-use crate::jobs::restore_test::refresh::check_refresh;
 use crate::replica::wrong_outcome;
 use crate::submit;
 
@@ -118,7 +118,15 @@ pub(crate) async fn create(
     let test = core
         .replica
         .read(|ledger| test.change(ledger, &template.source, None, now))?;
-    check_refresh(&template.options.refresh, &template, None, test.as_ref())?;
+    core.replica.read(|ledger| {
+        check_refresh(
+            ledger,
+            &template.options.refresh,
+            &template,
+            None,
+            test.as_ref(),
+        )
+    })?;
     let earlier = if takes_up || ignores_existing && !retention.is_forever() {
         Box::pin(EarlierChains::find(core, &template, takes_up)).await?
     } else {

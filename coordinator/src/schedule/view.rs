@@ -12,7 +12,7 @@ use super::overdue::{is_made_up, list_layers, newest, overdue_since};
 use crate::api::ViewContext;
 use crate::core::Core;
 use crate::jobs::copy::CopiedSchedule;
-use crate::jobs::restore_test;
+use crate::jobs::{refresh, restore_test};
 use crate::location::show_stores;
 use crate::submit;
 
@@ -154,6 +154,7 @@ impl<'a> Viewer<'a> {
             newest_backup: wire_time(newest(ledger, record, now)),
             options: v1::JobOptions::of(&template.options),
             restore_test: restore_test::view(ledger, record, now),
+            refresh: refresh::view(ledger, record, now),
             keep_calendar: keep.and_then(|retention| v1::Calendar::of(retention.keep.calendar)),
             time_zone: Cron::read(&record.cron)
                 .map(|cron| cron.zone_name().to_owned())

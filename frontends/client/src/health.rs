@@ -22,6 +22,7 @@ mod new_databases;
 mod new_protection;
 mod processes;
 mod protection;
+mod refresh;
 mod restore_test;
 mod source_status;
 mod standbys;
@@ -221,6 +222,7 @@ impl Health {
             for schedule in &self.schedules {
                 copy::report(schedule, &mut found);
                 restore_test::report(schedule, &mut found);
+                refresh::report(schedule, &mut found);
             }
         }
         found
@@ -304,12 +306,12 @@ impl Health {
         }
     }
 
-    /// Returns whether a source receives restore tests or has a standby, and has no schedule of its own.
+    /// Returns whether a source receives restore tests or refreshes, or has a standby, and has no schedule of its own.
     fn is_scratch(&self, source: &str) -> bool {
         let mut tests = self
             .schedules
             .iter()
-            .flat_map(|schedule| &schedule.restore_test);
+            .flat_map(|schedule| schedule.restore_test.iter().chain(&schedule.refresh));
         let standbys = crate::standbys::list_standbys(self.jobs.as_deref().unwrap_or_default());
         (tests.any(|test| test.into_source == source)
             || standbys.iter().any(|(job, _)| job.source == source))

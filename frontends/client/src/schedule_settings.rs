@@ -12,7 +12,7 @@ use self::Timing::{AtOnce, Follower, Next};
 use self::Update::{Field, Keys, NewSchedule, OneOption, With};
 use crate::cron::Cron;
 
-/// A setting's name, its reader, its update and its timing. A name that ends in a dot stands for
+/// A setting's name, its reader, its update and its timing. A name that ends in a dot or `_` stands for
 /// all names that begin with it. The first row that fits a name counts.
 struct Setting(&'static str, Reader, Update, Timing);
 
@@ -57,9 +57,8 @@ const SETTINGS: &[Setting] = &[
     Setting("options.compact", Options, OneOption, AtOnce),
     Setting("options.link_file", Options, OneOption, AtOnce),
     Setting("options.prove_limit_mib", Options, OneOption, Next(RestoreTest)),
-    Setting("options.refresh", Options, OneOption, Next(RestoreTest)),
-    Setting("options.refresh_mask", Options, OneOption, Next(RestoreTest)),
-    Setting("options.refresh_sql", Options, OneOption, Next(RestoreTest)),
+    Setting("options.refresh", Options, OneOption, AtOnce),
+    Setting("options.refresh_", Options, OneOption, AtOnce),
     Setting("options.exclude_databases", Options, OneOption, Next(FullBackup)),
     Setting("options.exclude_schemas", Options, OneOption, Next(FullBackup)),
     Setting("options.exclude_tables", Options, OneOption, Next(FullBackup)),
@@ -161,9 +160,9 @@ impl ScheduleSettings<'_> {
 }
 
 fn find_setting(name: &str) -> Option<&'static Setting> {
-    SETTINGS
-        .iter()
-        .find(|Setting(own, ..)| *own == name || (own.ends_with('.') && name.starts_with(own)))
+    SETTINGS.iter().find(|Setting(own, ..)| {
+        *own == name || (own.ends_with(['.', '_']) && name.starts_with(own))
+    })
 }
 
 /// Returns when a change of the named setting takes effect.

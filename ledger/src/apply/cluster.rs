@@ -3,6 +3,7 @@
 use holdfast_types::{ClusterId, Digest, ErrorCode, Fault};
 
 use super::Apply;
+use super::refresh::REFRESH_LEVEL;
 use crate::outcome::Outcome;
 
 impl Apply<'_> {
@@ -34,6 +35,9 @@ impl Apply<'_> {
             return Outcome::NoOp;
         }
         self.ledger.chain = Digest::default();
+        if (self.ledger.command_level + 1..=level).contains(&REFRESH_LEVEL) {
+            self.separate_refreshes();
+        }
         self.ledger.command_level = level;
         Outcome::Done
     }

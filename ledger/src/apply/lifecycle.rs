@@ -255,6 +255,7 @@ impl Apply<'_> {
         }
         self.run_ended(id);
         self.restore_test_ended(id);
+        self.refresh_ended(id);
         self.moved.insert(id);
     }
 }

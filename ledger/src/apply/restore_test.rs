@@ -5,6 +5,7 @@ use holdfast_types::{
 };
 
 use super::Apply;
+use super::refresh::REFRESH_LEVEL;
 use super::schedules::check_cron;
 use crate::job::Job;
 use crate::outcome::Outcome;
@@ -143,7 +144,7 @@ impl Apply<'_> {
         request: Option<&RequestKey>,
     ) -> Result<(), Fault> {
         match request.and_then(RequestKey::schedule) {
-            Some(full) if spec.counts_as_restore_test() => self.check_no_restore_test_runs(full),
+            Some(full) if spec.is_restore_test() => self.check_no_restore_test_runs(full),
             _ => Ok(()),
         }
     }
@@ -195,7 +196,11 @@ impl Apply<'_> {
         let Some(job) = self.ledger.jobs.get(&id) else {
             return;
         };
-        let Some(full) = job.restore_test_of() else {
+        let is_separate = self.ledger.command_level() >= REFRESH_LEVEL;
+        let Some(full) =
+            job.restore_test_of()
+                .or(if is_separate { None } else { job.refresh_of() })
+        else {
             return;
         };
         let Some(record) = self.ledger.restore_tests.get_mut(&full) else {

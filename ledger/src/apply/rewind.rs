@@ -28,6 +28,12 @@ impl Apply<'_> {
             test.last_due = test.last_due.map(|due| due.min(at));
             test.run_at(next);
         }
+        if let Some(refresh) = self.ledger.refreshes.get_mut(&id)
+            && refresh.last_due > Some(at)
+        {
+            refresh.last_due = Some(at);
+            refresh.run_at(at);
+        }
         Ok(Outcome::Done)
     }
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use holdfast_types::{
     Cadence, CopyChange, ErrorCode, Fault, JobId, JobState, NewSchedule, OnPrevious, Pairing,
-    RunResult, ScheduleChange, ScheduleId, ScheduleVerb, ScheduledLayer, ScheduledRun, SourceName,
-    Timestamp,
+    Refresh, RunResult, ScheduleChange, ScheduleId, ScheduleVerb, ScheduledLayer, ScheduledRun,
+    SourceName, Timestamp,
 };
 
 use super::Apply;
@@ -72,6 +72,7 @@ impl Apply<'_> {
             self.ledger.schedules.insert(*id, half);
         }
         self.ledger.schedules.insert(full.id, full);
+        self.update_refresh(new.full, &Refresh::default(), &new.template.options.refresh);
         Ok(Outcome::Done)
     }
 
@@ -192,6 +193,7 @@ impl Apply<'_> {
             self.ledger.schedules.remove(&full);
             self.ledger.keeps.remove(&full);
             self.ledger.restore_tests.remove(&full);
+            self.ledger.refreshes.remove(&full);
         } else {
             self.schedule_mut(full)?.partner = None;
         }
@@ -242,6 +244,7 @@ impl Apply<'_> {
         }
         let after = Arc::clone(&record.template);
         self.update_follower(&before, &after);
+        self.update_refresh(full, &before.options.refresh, &after.options.refresh);
         if let Some(incremental) = incremental {
             let record = self.schedule_mut(incremental)?;
             let moves = (change.collection.as_ref())
@@ -420,7 +423,9 @@ impl Apply<'_> {
     pub(super) fn check_unscheduled(&self, source: &SourceName) -> Result<(), Fault> {
         let mut all = self.ledger.schedules.values();
         match all.find(|schedule| schedule.template.source == *source) {
-            None => self.check_not_scratch(source),
+            None => self
+                .check_not_refreshed(source)
+                .and_then(|()| self.check_not_scratch(source)),
             Some(schedule) => Err(Fault::precondition(format!(
                 "source {source} cannot be dropped while schedule {} backs it up",
                 schedule.id

@@ -25,6 +25,7 @@ use crate::job_body::JobBody;
 use crate::keep::KeepRecord;
 use crate::ledger::Ledger;
 use crate::notify::ChannelRecord;
+use crate::refresh::RefreshRecord;
 use crate::restore_test::RestoreTestRecord;
 use crate::schedule::ScheduleRecord;
 use crate::settings::Settings;
@@ -256,6 +257,11 @@ fn take(ledger: &mut Ledger, tag: Tag, payload: &SectionPayload) -> Result<(), F
             let records: Vec<RestoreTestRecord> = payload.decode()?;
             let records = records.into_iter().map(|record| (record.schedule, record));
             ledger.restore_tests.extend(records);
+        }
+        Tag::Refreshes => {
+            let records: Vec<RefreshRecord> = payload.decode()?;
+            let records = records.into_iter().map(|record| (record.schedule, record));
+            ledger.refreshes.extend(records);
         }
         Tag::Trends => {
             for day in payload.decode::<Vec<TrendDay>>()? {

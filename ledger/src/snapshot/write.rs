@@ -61,6 +61,7 @@ impl Ledger {
         )?;
         let acknowledgements: Vec<_> = self.acknowledgements().collect();
         sections.records(Tag::Acknowledgements, acknowledgements.iter())?;
+        sections.records(Tag::Refreshes, self.refreshes.values())?;
         for job in self.jobs.values() {
             sections.job(job)?;
         }

@@ -190,6 +190,7 @@ fn version_2_is_read_and_written_as_ever() {
         ("old-server", old_server_commands()),
         ("kinds", crate::kinds::commands()),
         ("logins", crate::moves::login_commands()),
+        ("refreshes", crate::refresh::commands()),
     ] {
         let prefix = format!("ledger-v2/{name}-");
         check_commands_and_state(&prefix, &commands);
@@ -249,9 +250,10 @@ fn the_fixture_holds_every_action() {
             Action::LoneFollowerStopped { .. } => 44,
             Action::RewindSchedule { .. } => 45,
             Action::RememberLogin { .. } => 46,
+            Action::Refresh { .. } => 47,
         }
     }
-    let mut seen = [false; 47];
+    let mut seen = [false; 48];
     let all = (commands().into_iter())
         .chain(later_commands())
         .chain(commands_with_options())
@@ -264,6 +266,7 @@ fn the_fixture_holds_every_action() {
         .chain(crate::follow::lone_commands())
         .chain(crate::schedules::rewind_commands())
         .chain(crate::moves::login_commands())
+        .chain(crate::refresh::commands())
         .chain(placing_commands());
     for command in all.chain(waiting_commands()) {
         seen[number(&command.action)] = true;
@@ -273,5 +276,5 @@ fn the_fixture_holds_every_action() {
             }
         }
     }
-    assert_eq!(seen, [true; 47]);
+    assert_eq!(seen, [true; 48]);
 }

@@ -26,6 +26,7 @@ mod marathon;
 mod moves;
 mod notify;
 mod outages;
+mod refresh;
 mod reports;
 mod restore_test;
 mod schedules;

@@ -1,24 +1,23 @@
 //! A masked staging database that the cluster refreshes.
 
 use holdfast_postgres_testing::{Options, Server};
-use holdfast_tests::{assert_ends, eventually};
+use holdfast_tests::{assert_ends, wait_explained};
 
 use super::{Fleet, start_shop, store_commit, wait_for_follower};
 
-async fn refresh_until(fleet: &Fleet, command: &str, words: &str) {
-    fleet.types("holdfast schedule prove shop").assert_ok();
-    eventually(words, || async {
-        fleet.types(command).stdout.contains(words).then_some(())
-    })
-    .await;
+fn wait_for(fleet: &Fleet, command: &str, words: &str) {
+    wait_explained(words, || {
+        let output = fleet.types(command).stdout;
+        output.contains(words).then_some(()).ok_or(output)
+    });
 }
 
 #[tokio::test]
-async fn staging_is_refreshed_by_the_restore_test_and_a_failure_leaves_it() {
+async fn staging_is_refreshed_and_a_stale_mask_touches_neither_it_nor_the_tests() {
     let (fleet, server, shop) = start_shop();
-    server.psql("shop", "CREATE TABLE users (id int PRIMARY KEY, name text); INSERT INTO users VALUES (1, 'Ada Lovelace')");
+    server.psql("shop", "CREATE TABLE users (id int PRIMARY KEY, name text); INSERT INTO users VALUES (1, 'Ada Lovelace'), (3, 'Bob')");
     server.psql("shop", "CREATE ROLE app; ALTER TABLE users OWNER TO app; ALTER TABLE t OWNER TO app; ALTER DATABASE shop OWNER TO app");
-    let staging = Server::start(Options::default());
+    let staging = Server::start(Options::default().set("log_statement", "ddl"));
     staging.psql("postgres", "CREATE ROLE tester LOGIN CREATEDB");
     staging.psql("postgres", "CREATE DATABASE nightly OWNER tester");
     let entries = |into: &str| {
@@ -39,34 +38,71 @@ async fn staging_is_refreshed_by_the_restore_test_and_a_failure_leaves_it() {
     let entries = entries("prove_into = 'staging'");
     fleet.apply(&entries, "--yes").assert_ok();
     fleet.apply(&entries, "--check").assert_ok();
-    wait_for_follower(&fleet).await;
-    store_commit(&server).await;
-
-    refresh_until(&fleet, "holdfast schedule show shop", "passed").await;
+    wait_for(&fleet, "holdfast schedule show shop", "staging as of");
     let names = "SELECT string_agg(length(name) || ' ' || (name ~ 'Lovelace'), ', ' ORDER BY id) FROM users";
-    assert_eq!(staging.psql("nightly", names), "12 false, 6 false");
-
+    assert_eq!(staging.psql("nightly", names), "12 false, 6 false, 3 false");
     assert_ends(
         &fleet.types("holdfast schedule update shop --prove-into ''"),
         2,
         "on another source",
     );
+
     fleet.write("mask.toml", rules);
     assert_ends(&fleet.apply(&entries, "--yes"), 0, "refresh_mask");
-    refresh_until(
+    wait_for(
         &fleet,
         "holdfast health",
         "the refresh of database nightly on source staging failed",
-    )
-    .await;
-    assert_ends(
-        &fleet.types("holdfast health"),
-        8,
-        "no rule for 1 column: public.users.name",
     );
-    assert_eq!(staging.psql("nightly", names), "12 false, 6 false");
+    let health = fleet.types("holdfast health");
+    for words in ["no rule for 1 column: public.users.name", "--mask FILE"] {
+        assert_ends(&health, 8, words);
+    }
+    assert!(!health.stdout.contains("critical"), "{health:?}");
+    assert_eq!(staging.psql("nightly", names), "12 false, 6 false, 3 false");
+
+    // The test has unmasked rows, and so stays away from staging.
+    wait_for_follower(&fleet).await;
+    store_commit(&server).await;
+    fleet.types("holdfast schedule prove shop");
+    wait_for(&fleet, "holdfast schedule show shop", "passed");
+    assert!(!staging.log().contains("_test"), "{}", staging.log());
+    assert!(
+        !fleet
+            .types("holdfast backups report shop --json")
+            .stdout
+            .contains("\"failed\"")
+    );
+
+    let refresh = "holdfast refresh shop --mask mask.toml";
+    assert_ends(
+        &fleet.types(&format!("{refresh} >>mask.toml")),
+        4,
+        "public.users.name",
+    );
+    let address = staging.dsn_as("tester", "demo");
+    let narrowed = format!(
+        "{refresh} --to {address} --for users=1 --link '?t=' --accept links --exclude-table-data t --run-sql '' --same-masks"
+    );
+    fleet.types(&narrowed).assert_ok();
+    let name = staging.psql("demo", "SELECT name FROM users");
+    assert_eq!(name.len(), "Ada Lovelace".len());
+    fleet.types("holdfast refresh shop").assert_ok();
+    assert_eq!(staging.psql("demo", "SELECT name FROM users"), name);
+    assert!(!fleet.types("holdfast health").stdout.contains("refresh"));
+    for command in ["source remove", "unprotect --yes"] {
+        let removal = fleet.types(&format!("holdfast {command} shop-staging"));
+        assert_ends(&removal, 4, "refreshes a database");
+    }
+    fleet.types("holdfast refresh shop --remove").assert_ok();
+    assert!(
+        !fleet
+            .types("holdfast source list")
+            .stdout
+            .contains("shop-staging")
+    );
     assert_eq!(
         staging.psql("postgres", "SELECT count(*) FROM pg_database"),
-        "4"
+        "5"
     );
 }

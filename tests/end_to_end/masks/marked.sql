@@ -21,10 +21,10 @@ CREATE TABLE users (
     ip inet, aliases text[], lucky int8[], profile jsonb, raw json, words tsvector, extra hstore, home point, mood mood,
     shout text GENERATED ALWAYS AS (upper(login)) STORED
 );
-INSERT INTO users SELECT n, 'zqxprivate' || n || '@x.org', 'zqxprivate' || n, 'zqxprivate', n, 7391582000 + n,
+INSERT INTO users SELECT n, 'zqxprivate' || n || '@x.org', 'zqxprivate' || n, 'zqxprivate' || n, n, 7391582000 + n,
     7391582 + n / 100.0, 7391582.5, 1.5 + n, '1990-01-01'::date + n, '12:00', now(), gen_random_uuid(), 'zqxprivate',
     '10.1.2.3', ARRAY['zqxprivate', NULL], ARRAY[[7391582, -n]], '{"a": ["zqxprivate\n\"é\"", 73915824601357.50, 0], "b": {}}',
-    '{ "a" : "zqxprivate" }', 'zqxprivate', 'a=>zqxprivate', '(7391582, 1)', 'sad'
+    format('{ "a" : "zqxprivate%s" }', n)::json, 'zqxprivate', 'a=>zqxprivate', '(7391582, 1)', 'sad'
 FROM generate_series(1, 300) n;
 CREATE UNIQUE INDEX ON users (lower(login));
 CREATE MATERIALIZED VIEW logins AS SELECT login FROM users;

@@ -15,7 +15,15 @@ fn with<T: Options>(name: &str, values: &[&str]) -> Result<T, Fault> {
 /// Returns each option by itself, with a value that is not its default.
 pub(crate) fn list_samples<T: Options>() -> Vec<(JobOption, T)> {
     let sample = |option: JobOption| {
-        let texts = ["true", "false", "2h", "20%", "512", "shops.id=users"];
+        let texts = [
+            "true",
+            "false",
+            "2h",
+            "20%",
+            "512",
+            "shops.id=users",
+            "a secret of some length",
+        ];
         let mut samples = texts.into_iter().filter_map(|text| {
             let options = with::<T>(option.name, &[text]).ok()?;
             let values = options
@@ -41,7 +49,9 @@ fn an_empty_value_resets_an_option_unless_that_would_give_more_away() {
             };
             let outcome = options.set(option.name, &[reset]);
             match option.name {
-                "where" | "for" | "links" => assert!(outcome.is_err(), "{}", option.name),
+                "where" | "for" | "links" | "mask_secret" => {
+                    assert!(outcome.is_err(), "{}", option.name)
+                }
                 "mask" => assert_eq!(options.given().len(), 1),
                 name => assert_eq!(options, T::default(), "{name}"),
             }

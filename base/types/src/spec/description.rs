@@ -123,11 +123,8 @@ impl RestoreSpec {
     /// Formats the non-default options for the end of a description.
     fn describe_options(&self) -> String {
         let mut given = self.options().given();
-        if let RestoreJob::Refresh { refresh, .. } = &self.job {
-            given.push(format!(
-                "refresh = '{}'",
-                refresh.database.replace('\'', "''")
-            ));
+        if let RestoreJob::Refresh { database, .. } = &self.job {
+            given.push(format!("refresh = '{}'", database.replace('\'', "''")));
         }
         if self.resolved.name_ending.is_some() {
             given.push("new_name_if_exists".to_owned());

@@ -3,7 +3,7 @@
 use std::mem::{replace, take};
 
 use super::StoredOption as Stored;
-use super::{StoredOptions, take_given};
+use super::{StoredOptions, StoredRefresh, take_given};
 use crate::comparison::NextFull;
 use crate::error::Fault;
 use crate::options::{BackupOptions, Options};
@@ -36,6 +36,11 @@ fn write(
     uses_log: bool,
     next_full: Option<Box<NextFull>>,
 ) -> StoredOptions {
+    let mut refresh = StoredRefresh {
+        database: take(&mut own.refresh.database),
+        mask: take(&mut own.refresh.mask),
+        sql: take(&mut own.refresh.sql),
+    };
     let entries = [
         take(&mut own.strict).then_some(Stored::Strict),
         take_given(&mut own.exclude.databases).map(Stored::ExcludeDatabases),
@@ -56,7 +61,7 @@ fn write(
         take_given(&mut own.exclude.table_data).map(Stored::ExcludeTableData),
         take(&mut own.split_tables).then_some(Stored::SplitTables),
         own.prove_limit_mib.take().map(Stored::ProveLimitMib),
-        take_given(&mut own.refresh).map(Stored::Refresh),
+        take_given(&mut refresh).map(Stored::Refresh),
     ];
     StoredOptions::join(entries, &own)
 }
@@ -91,7 +96,11 @@ impl TryFrom<StoredOptions> for BackupOptions {
                 Stored::NoChain => own.no_chain = true,
                 Stored::SplitTables => own.split_tables = true,
                 Stored::ProveLimitMib(limit) => own.prove_limit_mib = Some(limit),
-                Stored::Refresh(refresh) => own.refresh = refresh,
+                Stored::Refresh(refresh) => {
+                    own.refresh.database = refresh.database;
+                    own.refresh.mask = refresh.mask;
+                    own.refresh.sql = refresh.sql;
+                }
                 Stored::Named(name, values) => own.set(&name, &values)?,
                 // These are no options of a backup.
                 _ => {}

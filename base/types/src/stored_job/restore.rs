@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use std::mem::{replace, take};
 
 use super::StoredOption as Stored;
+use super::StoredRefresh;
 use super::{StoredMask, StoredOptions, take_given};
 use crate::{
     ChainKey, CollectionAccess, DatabaseName, Digest, Fault, LayerPath, Locality, Options,
-    Position, Refresh, Resolved, RestoreJob, RestoreMember, RestoreOptions, RestoreSpec,
-    RestoreTest, SourceKind, SourceName, TableName, Target,
+    Position, Resolved, RestoreJob, RestoreMember, RestoreOptions, RestoreSpec, RestoreTest,
+    SourceKind, SourceName, TableName, Target,
 };
 
 /// A [`RestoreSpec`] by itself, as a worker gets it for a check.
@@ -179,9 +180,9 @@ fn write(mut own: RestoreOptions, mut resolved: Resolved, job: RestoreJob) -> St
             test.is_private.then_some(Stored::PrivateServer),
         ],
         // Its mask and its SQL are among the entries.
-        RestoreJob::Refresh { refresh, .. } => vec![Some(Stored::Refresh(Refresh {
-            database: refresh.database,
-            ..Refresh::default()
+        RestoreJob::Refresh { database, .. } => vec![Some(Stored::Refresh(StoredRefresh {
+            database,
+            ..StoredRefresh::default()
         }))],
         RestoreJob::Undo { undo, .. } => vec![Some(Stored::Undo(undo))],
         RestoreJob::Standby { standby, .. } => vec![Some(Stored::Standby(Box::new(standby)))],
@@ -246,12 +247,8 @@ fn read(mut own: RestoreOptions, list: StoredOptions) -> Result<(RestoreJob, Res
             give_up_after: own.give_up_after,
         },
         Some(Stored::Refresh(refresh)) => RestoreJob::Refresh {
-            refresh: Refresh {
-                database: refresh.database,
-                mask: own.mask.unwrap_or_default(),
-                sql: own.run_sql,
-            },
-            give_up_after: own.give_up_after,
+            database: refresh.database,
+            options: Box::new(own),
         },
         Some(Stored::Undo(undo)) => RestoreJob::Undo {
             undo,

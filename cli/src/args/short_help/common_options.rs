@@ -360,11 +360,6 @@ pub(super) const COMMON_OPTIONS: &[(&str, &[CommonOption])] = &[
             PROVE,
             PROVE_INTO,
             COPY_TO,
-            (
-                "--refresh DATABASE",
-                "let each restore test replace this database",
-            ),
-            ("--refresh-mask FILE", "mask its personal data"),
         ],
     ),
 ];

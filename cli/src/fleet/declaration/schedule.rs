@@ -2,7 +2,7 @@
 
 use holdfast_client::setup::Protection;
 use holdfast_client::v1;
-use holdfast_types::Fault;
+use holdfast_types::{Fault, Refresh};
 use toml::Value;
 
 use super::{Declaration, read_store_uri, require};
@@ -137,18 +137,20 @@ fn read_refresh(
     files: &SecretReader<'_>,
 ) -> Result<Vec<v1::JobOption>, Fault> {
     let mask = files.locate(&require(entry.mask, "refresh.mask")?);
-    let mut values = vec![
-        ("refresh", require(entry.database, "refresh.database")?),
-        ("refresh_mask", read_mask(&mask)?),
-    ];
-    if let Some(sql) = entry.sql {
-        values.push(("refresh_sql", read_document(&files.locate(&sql))?));
-    }
-    let make_option = |(name, value): (&str, String)| v1::JobOption {
-        name: name.to_owned(),
-        values: vec![value],
+    let sql = entry.sql.map(|sql| read_document(&files.locate(&sql)));
+    let refresh = Refresh {
+        database: require(entry.database, "refresh.database")?,
+        into: entry.into.unwrap_or_default(),
+        recurring: entry.recurring.unwrap_or_default(),
+        mask: read_mask(&mask)?,
+        sql: sql.transpose()?.unwrap_or_default(),
+        customer: List::into_items(entry.r#for),
+        links: List::into_items(entry.link),
+        accept: List::into_items(entry.accept),
+        table_data: List::into_items(entry.exclude_table_data),
+        same_masks: entry.same_masks.unwrap_or_default(),
     };
-    Ok(values.into_iter().map(make_option).collect())
+    Ok(v1::JobOptions::of(&refresh).unwrap_or_default().given)
 }
 
 fn list_option_values(value: Value) -> Vec<String> {

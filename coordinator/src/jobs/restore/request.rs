@@ -163,6 +163,11 @@ fn check_options(parsed: &RestoreRequest) -> Result<(), Fault> {
             "leave one of them out",
         ),
         (
+            !has_mask && !options.mask_secret.is_empty(),
+            "cannot use \"mask_secret\" without \"mask\"",
+            "name the file of rules too",
+        ),
+        (
             has_mask && (has_first_tables || !options.condition.is_empty()),
             "cannot use \"mask\" with \"where\" or first tables",
             "leave one of them out; --for selects the rows of a masked copy",

@@ -1,9 +1,9 @@
-//! The submission of a restore test's job: a restore of one backup into scratch databases, or a refresh.
+//! The submission of a restore test or a refresh: a restore of a schedule's newest backup.
 
 use holdfast_format::RestorePlan;
 use holdfast_proto::v1;
 use holdfast_types::{
-    AsOf, BackupTemplate, ExclusionPatterns, Fault, Hlc, JobSpec, Refresh, RequestKey, RestoreJob,
+    AsOf, BackupTemplate, ExclusionPatterns, Fault, Hlc, JobSpec, RequestKey, RestoreJob,
     RestoreSpec, RestoreTest, ScheduleId, ScratchMark, SourceName, TestSample,
 };
 use std::collections::BTreeSet;
@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 use super::fallback::find_fallback;
 use super::members::check_missing;
 use super::read_chain::find_chain;
-use super::request::{RestoreRequest, read};
-use super::{draw_mask_secret, newest_layer, resolve_in};
+use super::request::read;
+use super::{newest_layer, resolve_in};
 use crate::core::Core;
 use crate::location::Collection;
 use crate::read_keys::ReadKeys;
@@ -30,13 +30,21 @@ pub(crate) struct ScratchRestore<'a> {
     pub(crate) end: Hlc,
     /// The scratch source.
     pub(crate) into: &'a SourceName,
-    /// Whether private servers take the places of that source's members.
-    pub(crate) is_private: bool,
-    pub(crate) sample: Option<TestSample>,
+    pub(crate) purpose: ScratchPurpose,
     pub(crate) request: RequestKey,
 }
 
-/// Submits the job of a restore test.
+#[derive(Clone, Copy)]
+pub(crate) enum ScratchPurpose {
+    Test {
+        /// Whether private servers take the places of the source's members.
+        is_private: bool,
+        sample: Option<TestSample>,
+    },
+    Refresh,
+}
+
+/// Submits the job of a restore test or a refresh.
 ///
 /// # Errors
 /// Any error with which a restore of that backup would be refused.
@@ -63,8 +71,12 @@ pub(crate) async fn submit_scratch_restore(
     parsed.as_of = Some(AsOf::Exact(test.end));
     parsed.reads_log = false;
     let refresh = &template.options.refresh;
-    if !refresh.is_empty() {
-        name_refreshed_database(&mut parsed, refresh, (&template.source, test.into))?;
+    let give_up_after = template.options.give_up_after;
+    if matches!(test.purpose, ScratchPurpose::Refresh) {
+        parsed.options = refresh.make_options();
+        parsed.options.give_up_after = give_up_after;
+        parsed.names.database = Some(refresh.database.clone());
+        parsed.names.check(&parsed.target)?;
     }
     let now = core.env.clock.now();
     let found = find_chain(core, &parsed, now).await?;
@@ -82,42 +94,33 @@ pub(crate) async fn submit_scratch_restore(
     let mut spec = resolve_in(core, &parsed, &found.chain, plan, found.encryption)?;
     spec.resolved.log_point = log_point;
     spec.resolved.fallback = fallback;
-    let give_up_after = template.options.give_up_after;
-    if refresh.is_empty() {
-        let scratch = ScratchMark::new(core.env.entropy.next_u64());
-        name_scratch_databases(&mut spec, databases, scratch);
-        let test = RestoreTest {
-            scratch,
-            sample: test.sample,
-            is_private: test.is_private,
-        };
-        spec.job = RestoreJob::Test {
-            test,
-            give_up_after,
-        };
-    } else {
-        spec.resolved.mask_secret = Some(draw_mask_secret(core));
-        spec.job = RestoreJob::Refresh {
-            refresh: refresh.clone(),
-            give_up_after,
-        };
-    }
+    spec.job = match test.purpose {
+        ScratchPurpose::Test { is_private, sample } => {
+            let scratch = ScratchMark::new(core.env.entropy.next_u64());
+            name_scratch_databases(&mut spec, databases, scratch);
+            let test = RestoreTest {
+                scratch,
+                sample,
+                is_private,
+            };
+            RestoreJob::Test {
+                test,
+                give_up_after,
+            }
+        }
+        ScratchPurpose::Refresh => {
+            if refresh.same_masks {
+                spec.resolved.mask_secret =
+                    Some(cluster_key.derive_mask_secret(template.source.as_str()));
+            }
+            RestoreJob::Refresh {
+                database: refresh.database.clone(),
+                options: Box::new(spec.options()),
+            }
+        }
+    };
     propose(core, JobSpec::Restore(spec), Some(test.request), now).await?;
     Ok(())
-}
-
-/// Gives a request the name of the database that a refresh replaces.
-fn name_refreshed_database(
-    parsed: &mut RestoreRequest,
-    refresh: &Refresh,
-    (source, into): (&SourceName, &SourceName),
-) -> Result<(), Fault> {
-    if source == into {
-        let message = "the refresh has lost its scratch source";
-        return Err(Fault::precondition(message).hint("name one with --prove-into"));
-    }
-    parsed.names.database = Some(refresh.database.clone());
-    parsed.names.check(&parsed.target)
 }
 
 fn databases_of(plan: &RestorePlan) -> BTreeSet<String> {

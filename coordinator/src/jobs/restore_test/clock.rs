@@ -1,11 +1,15 @@
-//! The restore test clock submits the restore tests that are due.
+//! The restore test clock submits the restore tests and the refreshes that are due.
 //!
 //! If the leader dies between submitting a test and recording that, the next one finds the job under
 //! the test's request key. The ledger records the result when the job ends, and drops the scratch
 //! databases through the job's own tasks.
 
-use holdfast_ledger::{Action, LayerRecord, Ledger, RestoreTestChange, RestoreTestRecord};
-use holdfast_types::{BackupTemplate, ErrorCode, Fault, RequestKey, ScheduleId, Timestamp};
+use holdfast_ledger::{
+    Action, LayerRecord, Ledger, RefreshChange, RefreshRecord, RestoreTestChange, RestoreTestRecord,
+};
+use holdfast_types::{
+    BackupTemplate, ErrorCode, Fault, RequestKey, ScheduleId, SourceName, Timestamp,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +18,8 @@ use super::sample::choose_sample;
 use crate::actors::schedule_clock::next_of;
 use crate::actors::term_loop::TermLoop;
 use crate::core::Core;
-use crate::jobs::restore::{ScratchRestore, submit_scratch_restore};
+use crate::jobs::refresh::find_cadence;
+use crate::jobs::restore::{ScratchPurpose, ScratchRestore, submit_scratch_restore};
 use crate::leader_term::LeaderTerm;
 use crate::pauses::choose_pause;
 
@@ -26,7 +31,7 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(15);
 const RETRY_PERIOD: Duration = Duration::from_secs(600);
 
 /// The first and the last failed attempt to submit each due test, on the monotonic clock.
-type TestAttempts = BTreeMap<ScheduleId, (Duration, Duration)>;
+type TestAttempts = BTreeMap<RequestKey, (Duration, Duration)>;
 
 /// Starts the restore test clock of a leader term.
 pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
@@ -42,10 +47,13 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
 async fn run_due_tests(core: Arc<Core>, before: TestAttempts) -> TestAttempts {
     let now = core.env.clock.now();
     let all: Vec<DueTest> = core.replica.read(|ledger| {
-        let tests = ledger.restore_tests();
-        tests
-            .filter_map(|test| DueTest::of(ledger, test, now))
-            .collect()
+        let tests = ledger
+            .restore_tests()
+            .filter_map(|test| DueTest::of(ledger, test, now));
+        let refreshes = ledger
+            .refreshes()
+            .filter_map(|refresh| DueTest::of_refresh(ledger, refresh, now));
+        tests.chain(refreshes).collect()
     });
     let mut attempts = TestAttempts::new();
     for due in all {
@@ -53,13 +61,13 @@ async fn run_due_tests(core: Arc<Core>, before: TestAttempts) -> TestAttempts {
         if due.is_private && !core.replica.is_upgraded() {
             continue;
         }
-        let schedule = due.test.schedule;
+        let schedule = due.schedule;
         let monotonic = core.env.clock.monotonic();
-        let earlier = before.get(&schedule).copied();
+        let earlier = before.get(&due.key).copied();
         if let Some(earlier) =
             earlier.filter(|(_, last)| monotonic < *last + choose_pause(RETRY_BACKOFF))
         {
-            attempts.insert(schedule, earlier);
+            attempts.insert(due.key, earlier);
             continue;
         }
         let first = earlier.map_or(monotonic, |(first, _)| first);
@@ -69,17 +77,30 @@ async fn run_due_tests(core: Arc<Core>, before: TestAttempts) -> TestAttempts {
             let is_unknown = matches!(fault.code, ErrorCode::Unknown | ErrorCode::NoLeader);
             if is_unknown || fault.is_retryable() && monotonic < first + RETRY_PERIOD {
                 tracing::debug!(%schedule, %fault, "a restore test will be submitted again");
-                attempts.insert(schedule, (first, monotonic));
+                attempts.insert(due.key, (first, monotonic));
                 continue;
             }
-            tracing::error!(%schedule, %fault, "a restore test could not be submitted");
+            tracing::error!(%schedule, %fault, "a restore test or a refresh could not be submitted");
         }
-        let change = RestoreTestChange::Fire {
-            due: due.test.next_run,
-            next: next_of(&due.test.cron, core.env.clock.now()),
-            error,
+        let next = next_of(&due.cron, core.env.clock.now());
+        let action = match due.test {
+            Some(_) => Action::RestoreTest {
+                schedule,
+                change: RestoreTestChange::Fire {
+                    due: due.time,
+                    next,
+                    error,
+                },
+            },
+            None => Action::Refresh {
+                schedule,
+                change: RefreshChange::Fire {
+                    due: due.time,
+                    next,
+                    error,
+                },
+            },
         };
-        let action = Action::RestoreTest { schedule, change };
         if let Err(fault) = core.replica.make(action).await {
             tracing::debug!(%schedule, %fault, "a restore test's start is not recorded");
         }
@@ -87,9 +108,15 @@ async fn run_due_tests(core: Arc<Core>, before: TestAttempts) -> TestAttempts {
     attempts
 }
 
-/// A restore test that is due.
+/// A restore test or a refresh that is due.
 struct DueTest {
-    test: RestoreTestRecord,
+    schedule: ScheduleId,
+    time: Timestamp,
+    cron: String,
+    key: RequestKey,
+    /// `None` for a refresh.
+    test: Option<RestoreTestRecord>,
+    into: SourceName,
     template: Arc<BackupTemplate>,
     /// The layer to restore. `None` if there is no backup yet, or the test has its job already.
     layer: Option<LayerRecord>,
@@ -110,16 +137,46 @@ impl DueTest {
             return None;
         }
         let source = ledger.source(&full.template.source);
-        let is_private = test.into.is_none() && source.is_some_and(|own| own.kind.is_logged());
+        let into = ledger.find_scratch_source(test);
         Some(Self {
-            is_private,
-            test: test.clone(),
+            schedule: full.id,
+            time: test.next_run,
+            cron: test.cron.clone(),
+            key,
+            is_private: into.is_none() && source.is_some_and(|own| own.kind.is_logged()),
+            into: into.unwrap_or_else(|| full.template.source.clone()),
+            test: Some(test.clone()),
             template: Arc::clone(&full.template),
             layer: if is_submitted {
                 None
             } else {
                 ledger.layer_to_test(full).cloned()
             },
+        })
+    }
+
+    /// Like [`Self::of`]. A refresh also waits for its schedule's first backup.
+    fn of_refresh(ledger: &Ledger, refresh: &RefreshRecord, now: Timestamp) -> Option<Self> {
+        let full = ledger.schedule(refresh.schedule)?;
+        if refresh.next_run > now || full.paused {
+            return None;
+        }
+        let key = RequestKey::of_refresh(full.id, refresh.next_run);
+        let layer = match ledger.job_of_request(&key) {
+            Some(_) => None,
+            None if ledger.running_refresh(full.id).is_some() => return None,
+            None => Some(ledger.layer_to_test(full)?.clone()),
+        };
+        Some(Self {
+            schedule: full.id,
+            time: refresh.next_run,
+            cron: find_cadence(ledger, full),
+            key,
+            is_private: false,
+            into: ledger.find_refreshed_source(full.id)?,
+            test: None,
+            template: Arc::clone(&full.template),
+            layer,
         })
     }
 
@@ -138,14 +195,18 @@ impl DueTest {
             _ => fault,
         };
         let restore = ScratchRestore {
-            schedule: self.test.schedule,
+            schedule: self.schedule,
             template,
             chain: &layer.path.full,
             end: layer.end,
-            into: self.test.into.as_ref().unwrap_or(&template.source),
-            is_private: self.is_private,
-            sample: choose_sample(core, &self.test, template, self.is_private),
-            request: RequestKey::of_restore_test(self.test.schedule, self.test.next_run),
+            into: &self.into,
+            purpose: self.test.as_ref().map_or(ScratchPurpose::Refresh, |test| {
+                ScratchPurpose::Test {
+                    is_private: self.is_private,
+                    sample: choose_sample(core, test, template, self.is_private),
+                }
+            }),
+            request: self.key.clone(),
         };
         submit_scratch_restore(core, restore)
             .await

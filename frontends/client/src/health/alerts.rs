@@ -24,6 +24,8 @@ pub enum Event {
     RestoreTestFailed,
     /// A restore test is overdue.
     RestoreTestOverdue,
+    /// The refresh of a masked copy has failed, or is overdue.
+    Refresh,
     /// A transaction changed more than an alert rule allows.
     LargeChange,
     /// A schedule's second collection is behind.
@@ -54,6 +56,7 @@ impl Event {
             Self::Damaged => "damaged",
             Self::RestoreTestFailed => "restore_test_failed",
             Self::RestoreTestOverdue => "restore_test_overdue",
+            Self::Refresh => "refresh",
             Self::LargeChange => "large_change",
             Self::CopyLag => "copy_lag",
             Self::Standby => "standby",

@@ -30,27 +30,14 @@ pub(super) fn report(schedule: &v1::Schedule, found: &mut Problems) {
     let id = schedule.id;
     let label = &schedule.label;
     let source = &schedule.source;
-    let mut options = schedule.options.iter().flat_map(|options| &options.given);
-    let refresh = options.find(|option| option.name == "refresh");
-    // A stale staging is no danger to production.
-    let level = refresh.map_or(Level::Critical, |_| Level::Warning);
-    let name = match refresh {
-        Some(refresh) => {
-            let database = refresh.values.concat();
-            format!(
-                "schedule {id} ({label}): the refresh of database {database} on source {}",
-                test.into_source
-            )
-        }
-        None => format!("schedule {id} ({label}): the restore test of source {source}"),
-    };
+    let name = format!("schedule {id} ({label}): the restore test of source {source}");
     if !test.overdue_since.is_empty() {
         let remedy = match test.running {
             0 => "see `holdfast status`".to_owned(),
             job => format!("the previous test has not ended: holdfast job show {job}"),
         };
         let what = format!("{name} is overdue");
-        found.add(level, what, &test.overdue_since, remedy);
+        found.add(Level::Critical, what, &test.overdue_since, remedy);
         found.alert_schedule(Event::RestoreTestOverdue, schedule);
     }
     let has_failed = |last: &&v1::RestoreTestResult| !last.passed && last.not_restored.is_empty();
@@ -73,7 +60,7 @@ pub(super) fn report(schedule: &v1::Schedule, found: &mut Problems) {
     }
     steps.push(format!("then test again: {again}"));
     let what = format!("{name} failed: {}", error.message);
-    found.add(level, what, &last.finished, steps.join("; "));
+    found.add(Level::Critical, what, &last.finished, steps.join("; "));
     found.alert_schedule(Event::RestoreTestFailed, schedule);
 }
 

@@ -53,14 +53,21 @@ pub(crate) fn chosen(cx: &Context) -> (String, String) {
 /// The card on the page of a pair, whose full schedule has the test.
 pub(crate) fn card(cx: &Context, full: &v1::Schedule, sources: &[v1::Source]) -> Html {
     let content = html! {
-        @if let Some(test) = &full.restore_test { (facts(cx, test)) }
+        @if let Some(test) = &full.restore_test { (facts(cx, test, "Tests on")) }
         @else { p.pad.muted { "None. Only a test shows that these backups can be restored." } }
         div.actions { (run_action(cx, full, "")) (change_action(cx, full, sources)) }
     };
     ui::card("Restore test", content)
 }
 
-fn facts(cx: &Context, test: &v1::RestoreTest) -> Html {
+/// The card of a pair's refresh, if it has one.
+pub(crate) fn refresh_card(cx: &Context, full: &v1::Schedule) -> Html {
+    html! {
+        @if let Some(refresh) = &full.refresh { (ui::card("Masked copy", facts(cx, refresh, "Refreshed on"))) }
+    }
+}
+
+fn facts(cx: &Context, test: &v1::RestoreTest, place: &'static str) -> Html {
     let state = match &test.last {
         Some(last) if !last.passed && last.not_restored.is_empty() => {
             ui::status(Tone::Bad, "Failed")
@@ -100,7 +107,7 @@ fn facts(cx: &Context, test: &v1::RestoreTest) -> Html {
         ("Last pass", last_pass),
         ("Runs", html! { (in_words(&test.recurrence)) }),
         ("Next run", cx.time(&test.next_run)),
-        ("Tests on", scratch),
+        (place, scratch),
     ])
 }
 

@@ -156,6 +156,7 @@ pub(super) async fn show(cx: Context, Path(id): Path<String>) -> Reply {
         div.columns {
             (ui::card("Settings", settings(&cx, full)))
             (restore_tests::card(&cx, full, &sources))
+            (restore_tests::refresh_card(&cx, full))
         }
         (ui::card("Recent runs", jobs::table(&cx, runs.iter())))
         (ui::folded_equivalent(&format!("SHOW CREATE SCHEDULE {};", full.id), &format!("holdfast schedule show {}", full.id)))

@@ -6,7 +6,7 @@ use holdfast_ledger::{
 use holdfast_types::{
     BackupOptions, BackupSpec, ByteCount, CalendarChange, ClusterId, ControlVerb, Digest, Epoch,
     Fault, HoldId, Incarnation, JobId, JobSpec, KeepChange, LayerPath, LostCommits, Millis, Party,
-    Refresh, RestoreJob, RestoreOptions, RestoreTest, Rights, RowCount, RunResult, ScheduleChange,
+    RestoreJob, RestoreOptions, RestoreTest, Rights, RowCount, RunResult, ScheduleChange,
     ScheduleId, ScheduleVerb, ScratchMark, TaskId, TestSample, Timestamp,
 };
 
@@ -342,14 +342,13 @@ pub(super) fn mask_commands() -> Vec<Command> {
     world.done(Action::RaiseLevel { level: 5 });
     let mut spec = specs::restore("app", &["eu"]);
     if let JobSpec::Restore(restore) = &mut spec {
-        let refresh = Refresh {
-            database: "of refresh".to_owned(),
-            mask: "of mask".to_owned(),
-            sql: "of run_sql".to_owned(),
-        };
         restore.job = RestoreJob::Refresh {
-            refresh,
-            give_up_after: None,
+            options: Box::new(RestoreOptions {
+                mask: Some("of mask".to_owned()),
+                run_sql: "of run_sql".to_owned(),
+                ..RestoreOptions::default()
+            }),
+            database: "of refresh".to_owned(),
         };
         restore.resolved.mask_secret = Some(holdfast_types::mask::MaskSecret([7; 32]));
     }

@@ -1,5 +1,6 @@
 //! Knows how ORMs name the columns and the values that refer to a table.
 
+pub(crate) use holdfast_postgres_mask::words::split_words;
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,23 +62,6 @@ const PLURALS: [(&str, &str); 11] = [
     ("child", "children"),
     ("z", "zzes"),
 ];
-
-/// Splits `pull_request` or `PullRequest` into words in lower case.
-pub(crate) fn split_words(name: &str) -> Vec<String> {
-    let mut words = vec![String::new()];
-    let mut is_after_lower = false;
-    for letter in name.chars() {
-        if !letter.is_alphanumeric() || is_after_lower && letter.is_uppercase() {
-            words.push(String::new());
-        }
-        if let Some(word) = words.last_mut().filter(|_| letter.is_alphanumeric()) {
-            word.extend(letter.to_lowercase());
-        }
-        is_after_lower = letter.is_lowercase();
-    }
-    words.retain(|word| !word.is_empty());
-    words
-}
 
 /// Returns the words before the `_id` of a column, or `None` if it has no such ending.
 pub(crate) fn find_stem(column: &str) -> Option<Vec<String>> {

@@ -27,11 +27,14 @@ use holdfast_postgres_layer::large_object_chunks::Chunks;
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::scratch_dirs::ScratchDirs;
 use holdfast_postgres_restore::read_chunks;
+use holdfast_postgres_restore::select::mask::draft_rules;
 use holdfast_postgres_restore::select::secrets::is_for_others;
+use holdfast_postgres_restore::select::skipped_objects::CRON_SCHEMA;
 use holdfast_postgres_restore::select::{SelectedDatabase, Selection};
 use holdfast_postgres_schema::globals::Globals;
 use holdfast_postgres_schema::pg_dump::text;
 use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_state::RowLookup;
 use holdfast_source::{ExportPiece, Exporter, LayerReader, LoggedRestore};
 use holdfast_types::{ExportPart, Fault};
 use std::collections::BTreeSet;
@@ -95,18 +98,21 @@ impl PostgresExporter {
     }
 
     async fn open(&self, part: ExportPart, keys: Vec<Bytes>) -> Result<Pieces<'_>, Fault> {
-        let (database, contents) = self
-            .selected
-            .get_or_try_init(|| Box::pin(self.select()))
-            .await?;
         let whole = |data: Bytes| stream::iter([Ok(unnamed(data, 1.0))]).boxed();
+        let select = || self.selected.get_or_try_init(|| Box::pin(self.select()));
         Ok(match part {
+            ExportPart::MissingRules => whole(Box::pin(self.find_missing_rules()).await?),
             ExportPart::Archive(format, level) => {
+                let (database, contents) = select().await?;
                 archive::write(self, database, contents, format, level)?
             }
-            ExportPart::Roles => whole(self.write_roles(database, contents).await?),
-            ExportPart::Definitions => whole(to_json(contents)?),
+            ExportPart::Roles => {
+                let (database, contents) = select().await?;
+                whole(self.write_roles(database, contents).await?)
+            }
+            ExportPart::Definitions => whole(to_json(&select().await?.1)?),
             ExportPart::Rows(table) => {
+                let (database, _) = select().await?;
                 // The keys need no check, because a malformed key matches no row.
                 let keys =
                     (!keys.is_empty()).then(|| keys.into_iter().map(Key::from_own).collect());
@@ -117,6 +123,7 @@ impl PostgresExporter {
                     .boxed()
             }
             ExportPart::LargeObjects => {
+                let (database, contents) = select().await?;
                 let chunks = self.read_chunks(database, contents).await?;
                 chunks
                     .map_ok(|chunk| unnamed(frames::of_chunk(&chunk), 0.0))
@@ -126,17 +133,33 @@ impl PostgresExporter {
     }
 
     async fn select(&self) -> Result<(SelectedDatabase, Contents), Fault> {
-        let layer_reader = self.layer_reader.as_ref();
-        let selection = Box::pin(Selection::read_for_export(
-            &self.restore,
-            layer_reader,
-            &self.scratch_dirs,
-        ))
-        .await?;
-        let database = selection.databases.into_iter().next();
-        let database = database.ok_or_else(|| Fault::not_found("nothing is left to export"))?;
-        let contents = Contents::read(&self.restore, &database, layer_reader).await?;
+        let database = self.select_database(&self.restore).await?;
+        let contents = Contents::read(&self.restore, &database, self.layer_reader.as_ref()).await?;
         Ok((database, contents))
+    }
+
+    async fn select_database(&self, restore: &LoggedRestore) -> Result<SelectedDatabase, Fault> {
+        let selecting =
+            Selection::read_for_export(restore, self.layer_reader.as_ref(), &self.scratch_dirs);
+        let database = Box::pin(selecting).await?.databases.into_iter().next();
+        database.ok_or_else(|| Fault::not_found("nothing is left to export"))
+    }
+
+    async fn find_missing_rules(&self) -> Result<Bytes, Fault> {
+        let mut unmasked = self.restore.clone();
+        let rules = unmasked.options.mask.take().unwrap_or_default();
+        // A copy for others lacks the tables of pg_cron.
+        unmasked
+            .options
+            .exclude
+            .table_data
+            .push(format!("{CRON_SCHEMA}.*"));
+        let database = self.select_database(&unmasked).await?;
+        let lookup = RowLookup {
+            scratch_dirs: &self.scratch_dirs,
+            layer_reader: self.layer_reader.as_ref(),
+        };
+        to_json(&draft_rules(&rules, &database, lookup).await?)
     }
 
     async fn read_chunks<'a>(

@@ -17,7 +17,7 @@ pub use holdfast_postgres::export::{
     Contents, QueryColumn, QueryResult, ScratchDatabase, ScratchProgress,
 };
 pub use holdfast_postgres::log::hold::PREFIX as HOLD_PREFIX;
-pub use holdfast_postgres::mask::{MaskRules, MaskedTables, MissingRules};
+pub use holdfast_postgres::mask::{MaskRules, MissingRules};
 pub use holdfast_postgres::server::dsn::Dsn;
 pub use holdfast_postgres::server::session::is_past_login;
 pub use holdfast_postgres::standby::cutover;

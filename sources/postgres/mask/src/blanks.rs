@@ -8,8 +8,9 @@ use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_types::mask::MaskSecret;
 
 use crate::column_type::ValueType;
+use crate::constants::choose_constant;
 use crate::plan::make_mask;
-use crate::rows::{ColumnMask, TableMask};
+use crate::rows::{ColumnMask, KeptRows, TableMask};
 use crate::rules::Rule;
 use crate::tables::{ColumnPurpose, MaskedColumn, MaskedTables};
 
@@ -63,6 +64,7 @@ impl Blanks {
         }
         let mask = TableMask {
             columns,
+            kept_rows: KeptRows::default(),
             secret: self.secret,
             is_utf8: self.is_utf8,
         };
@@ -71,7 +73,7 @@ impl Blanks {
 }
 
 impl MaskedColumn {
-    fn allows_null(&self) -> bool {
+    pub(crate) fn allows_null(&self) -> bool {
         !self.not_null && !self.is_checked && self.purpose != ColumnPurpose::PartitionKey
     }
 
@@ -111,27 +113,12 @@ impl MaskedColumn {
         if is_constrained {
             return address.into_iter().chain([Rule::Scramble]).collect();
         }
-        let constants: &[&str] = match &own.value {
-            _ if own.is_array => &["[]"],
-            ValueType::Enum(labels) => {
-                return labels.iter().cloned().map(Rule::Set).take(1).collect();
-            }
-            ValueType::Text | ValueType::PaddedText => &["removed", ""],
-            ValueType::Json | ValueType::Jsonb => &["{}"],
-            ValueType::Boolean => &["false"],
-            ValueType::Date | ValueType::Timestamp => &["2000-01-01"],
-            ValueType::Time => &["00:00:00"],
-            ValueType::Uuid => &["00000000-0000-0000-0000-000000000000"],
-            ValueType::Address => &["192.0.2.1"],
-            ValueType::Bytes | ValueType::Entries => &[""],
-            ValueType::Integer(_) | ValueType::Numeric | ValueType::Real | ValueType::Double => {
-                &["0"]
-            }
+        if own.value == ValueType::Interval {
             // A length of time says nothing about a person.
-            ValueType::Other if self.type_name == "interval" => return vec![Rule::Keep],
-            ValueType::Other => &[],
-        };
-        let constants = constants.iter().map(|text| Rule::Set((*text).to_owned()));
+            return vec![Rule::Keep];
+        }
+        let word = own.is_text().then(|| Rule::Set("removed".to_owned()));
+        let constants = word.into_iter().chain(choose_constant(own).map(Rule::Set));
         address.into_iter().chain(constants).collect()
     }
 }

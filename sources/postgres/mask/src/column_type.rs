@@ -14,22 +14,49 @@ pub(crate) enum ValueType {
     PaddedText,
     Json,
     Jsonb,
-    /// An integer or an amount of money, with this many bytes.
+    Xml,
+    /// An `ltree`.
+    Labels,
+    /// An integer with this many bytes.
     Integer(usize),
+    Money,
     Numeric,
     Real,
     Double,
     Date,
     Time,
+    ZonedTime,
     Timestamp,
+    Interval,
+    /// A range of days or times.
+    Period,
+    /// Any other range.
+    Range,
     Uuid,
     Bytes,
+    Bits,
     Address,
+    Network,
+    /// A MAC address with this many bytes.
+    DeviceAddress(usize),
+    Point,
+    Line,
+    /// Any other shape, or half-precision vector. Its numbers follow so many bytes.
+    Coordinates {
+        header: usize,
+    },
+    /// A shape of PostGIS.
+    Geometry,
+    /// A vector of pgvector.
+    Vector,
+    Composite,
     Boolean,
     /// An enum, with its labels.
     Enum(Vec<String>),
-    /// A `tsvector` or an `hstore`, whose values begin with the number of their entries.
+    /// A type whose values begin with the number of their entries, such as `tsvector` or `hstore`.
     Entries,
+    /// A type without a binary format. Its values travel as text.
+    Printed,
     Other,
 }
 
@@ -62,17 +89,21 @@ impl<'a> DefinedTypes<'a> {
 
     pub(crate) fn find_type(&self, column: &Column) -> ColumnType {
         if column.as_text {
-            return ColumnType::of(ValueType::Other);
+            return ColumnType::of(ValueType::Printed);
         }
         self.read_type(&column.type_name)
     }
 
-    pub(crate) fn is_domain(&self, column: &Column) -> bool {
-        let entry = self.0.get(&take_type_name(&column.type_name));
-        matches!(
-            entry.and_then(|entry| entry.read_type()),
-            Some(TypeDefinition::Domain(_))
-        )
+    /// Returns what follows the name of a column's domain: its base type and its checks.
+    pub(crate) fn find_domain(&self, column: &Column) -> Option<&'a str> {
+        match self
+            .0
+            .get(&take_type_name(&column.type_name))?
+            .read_type()?
+        {
+            TypeDefinition::Domain(body) => body.split(";\n").next(),
+            TypeDefinition::Enum(_) | TypeDefinition::Composite(_) => None,
+        }
     }
 
     /// Reads the type whose name begins some SQL.
@@ -89,7 +120,7 @@ impl<'a> DefinedTypes<'a> {
             Some(TypeDefinition::Enum(labels)) => ColumnType::of(ValueType::Enum(
                 labels.into_iter().filter_map(unquote).collect(),
             )),
-            Some(TypeDefinition::Composite(_)) => ColumnType::of(ValueType::Other),
+            Some(TypeDefinition::Composite(_)) => ColumnType::of(ValueType::Composite),
             None => ColumnType {
                 modifiers: tokens
                     .iter()
@@ -114,21 +145,43 @@ fn find_by_name(name: &str, words: &[&str]) -> ValueType {
         "jsonb" => ValueType::Jsonb,
         "smallint" => ValueType::Integer(2),
         "integer" => ValueType::Integer(4),
-        "bigint" | "money" => ValueType::Integer(8),
+        "bigint" => ValueType::Integer(8),
+        "money" => ValueType::Money,
+        "xml" => ValueType::Xml,
         "numeric" => ValueType::Numeric,
         "real" => ValueType::Real,
         "double" => ValueType::Double,
         "date" => ValueType::Date,
-        "time" if !words.contains(&"with") => ValueType::Time,
+        "time" if words.contains(&"with") => ValueType::ZonedTime,
+        "time" => ValueType::Time,
         "timestamp" => ValueType::Timestamp,
         "uuid" => ValueType::Uuid,
         "bytea" => ValueType::Bytes,
         "inet" => ValueType::Address,
         "boolean" => ValueType::Boolean,
-        "tsvector" => ValueType::Entries,
-        _ if name.ends_with(".hstore") => ValueType::Entries,
-        _ if name.ends_with(".citext") => ValueType::Text,
-        _ => ValueType::Other,
+        "interval" => ValueType::Interval,
+        "daterange" | "tsrange" | "tstzrange" => ValueType::Period,
+        "int4range" | "int8range" | "numrange" => ValueType::Range,
+        "bit" => ValueType::Bits,
+        "cidr" => ValueType::Network,
+        "macaddr" => ValueType::DeviceAddress(6),
+        "macaddr8" => ValueType::DeviceAddress(8),
+        "point" => ValueType::Point,
+        "line" => ValueType::Line,
+        "box" | "circle" | "lseg" => ValueType::Coordinates { header: 0 },
+        "polygon" => ValueType::Coordinates { header: 4 },
+        "path" => ValueType::Coordinates { header: 5 },
+        "tsquery" | "tsvector" => ValueType::Entries,
+        _ => match name.rsplit_once('.') {
+            None if name.ends_with("multirange") => ValueType::Entries,
+            Some((_, "citext")) => ValueType::Text,
+            Some((_, "geography" | "geometry")) => ValueType::Geometry,
+            Some((_, "halfvec")) => ValueType::Coordinates { header: 4 },
+            Some((_, "hstore")) => ValueType::Entries,
+            Some((_, "ltree")) => ValueType::Labels,
+            Some((_, "vector")) => ValueType::Vector,
+            _ => ValueType::Other,
+        },
     }
 }
 
@@ -146,7 +199,23 @@ impl ColumnType {
     }
 
     pub(crate) fn has_scramble(&self) -> bool {
-        !self.is_choice() && !matches!(self.value, ValueType::Entries | ValueType::Other)
+        use ValueType::{Entries, Interval, Line, Other, Printed, Range};
+        !self.is_choice()
+            && !self.is_emptied_by_value()
+            && !matches!(
+                self.value,
+                Entries | Interval | Line | Other | Printed | Range
+            )
+    }
+
+    /// Whether the empty form of an element depends on the real one.
+    pub(crate) fn is_emptied_by_value(&self) -> bool {
+        use ValueType::{Composite, Coordinates, Geometry};
+        matches!(self.value, Composite | Coordinates { .. } | Geometry)
+    }
+
+    pub(crate) fn may_have_json(&self) -> bool {
+        self.is_text() || matches!(self.value, ValueType::Json | ValueType::Jsonb)
     }
 
     /// Whether the definition itself lists all values.

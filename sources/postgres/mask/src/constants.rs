@@ -1,16 +1,19 @@
 //! Encodes the constant of a rule `set`, exactly as the server will send it back.
 
 use bytes::BufMut;
-use jiff::civil::{Date, DateTime, Time, date};
+use holdfast_types::parse_interval;
+use jiff::civil::{Date, Time, date};
 use jiff::tz::TimeZone;
 use serde_json::Value;
 use std::net::IpAddr;
 
 use crate::column_type::{ColumnType, ValueType};
-use crate::values::{Decimal, MICROS_PER_DAY};
+use crate::values::{Decimal, MICROS_PER_DAY, count_micros};
 
-/// The version byte of `jsonb`.
-const JSONB_VERSION: u8 = 1;
+/// The first byte of a `jsonb` or an `ltree`.
+const FORMAT_VERSION: u8 = 1;
+/// The whole of an empty range.
+const EMPTY_RANGE: u8 = 1;
 
 /// # Errors
 /// What the type takes instead.
@@ -33,7 +36,7 @@ pub(crate) fn encode_constant(
             .or(Err("JSON")),
         ValueType::Jsonb => {
             let json = serde_json::from_str(text).or(Err("JSON"))?;
-            Ok([&[JSONB_VERSION], print_jsonb(&json).as_bytes()].concat())
+            Ok([&[FORMAT_VERSION], print_jsonb(&json).as_bytes()].concat())
         }
         ValueType::Boolean => text
             .parse::<bool>()
@@ -63,16 +66,51 @@ pub(crate) fn encode_constant(
             .strip_prefix("\\x")
             .map_or(Some(text.into()), decode_hex)
             .ok_or("hex digits after \\x"),
-        ValueType::Address => text
-            .parse()
-            .map(encode_address)
-            .or(Err("an address such as 192.0.2.1")),
-        ValueType::Entries => text
-            .is_empty()
-            .then(|| vec![0; 4])
-            .ok_or("only the empty value, \"\""),
-        ValueType::Other => Err("no constant"),
+        ValueType::Address => encode_address(text, false).ok_or("an address such as 192.0.2.1"),
+        ValueType::Network => encode_address(text, true).ok_or("a network such as 192.0.2.0/24"),
+        ValueType::DeviceAddress(size) => decode_hex(&text.replace([':', '-', '.'], ""))
+            .filter(|address| address.len() == *size)
+            .ok_or("an address such as 02:00:00:00:00:00, of its size"),
+        ValueType::Money => encode_money(text).ok_or("an amount with at most two decimals"),
+        ValueType::Point => encode_doubles(text, 2).ok_or("a point such as (0,0)"),
+        ValueType::Line => encode_doubles(text, 3).ok_or("a line such as {1,0,0}"),
+        ValueType::Interval => parse_interval(text)
+            .map(|micros| [micros.to_be_bytes(), [0; 8]].concat())
+            .ok_or("a length of time such as 1 hour"),
+        ValueType::Xml | ValueType::Printed => Ok(text.into()),
+        ValueType::Labels => Ok([&[FORMAT_VERSION], text.as_bytes()].concat()),
+        ValueType::Period | ValueType::Range if ["", "empty"].contains(&text) => {
+            Ok(vec![EMPTY_RANGE])
+        }
+        ValueType::Entries if ["", "{}"].contains(&text) => Ok(vec![0; 4]),
+        _ if let Some(digits) = text.strip_prefix("\\x") => {
+            decode_hex(digits).ok_or("hex digits after \\x")
+        }
+        ValueType::Bits | ValueType::Other | ValueType::Vector | ValueType::ZonedTime => {
+            Err("only its binary form, as the type's send function prints it")
+        }
+        _ => Err("only the empty value, \"\", or its binary form"),
     }
+}
+
+/// Returns a constant that every column of a type accepts, unless a constraint forbids it.
+pub(crate) fn choose_constant(own: &ColumnType) -> Option<String> {
+    use ValueType::{Double, Integer, Money, Numeric, Real};
+    let constant = match &own.value {
+        _ if own.is_array => "[]",
+        ValueType::Enum(labels) => labels.first()?,
+        ValueType::Json | ValueType::Jsonb => "{}",
+        ValueType::Boolean => "false",
+        ValueType::Date | ValueType::Timestamp => "2000-01-01",
+        ValueType::Time | ValueType::Interval => "00:00:00",
+        ValueType::Uuid => "00000000-0000-0000-0000-000000000000",
+        ValueType::Address | ValueType::Network => "192.0.2.1",
+        ValueType::Point => "(0,0)",
+        ValueType::Line => "{1,0,0}",
+        Double | Integer(_) | Money | Numeric | Real => "0",
+        _ => "",
+    };
+    Some(constant.to_owned())
 }
 
 fn encode_text(column_type: &ColumnType, text: &str) -> Option<Vec<u8>> {
@@ -99,13 +137,6 @@ fn encode_numeric(column_type: &ColumnType, text: &str) -> Option<Vec<u8>> {
     }
     let mut value = Vec::new();
     number.encode(&mut value).map(|()| value)
-}
-
-/// Counts from PostgreSQL's epoch, in whole seconds, which every precision holds.
-fn count_micros(time: DateTime) -> Option<i64> {
-    time.duration_since(date(2000, 1, 1).into())
-        .as_secs()
-        .checked_mul(1_000_000)
 }
 
 fn encode_date(text: &str) -> Option<Vec<u8>> {
@@ -137,15 +168,37 @@ fn decode_hex(digits: &str) -> Option<Vec<u8>> {
 }
 
 /// The header has the family, the bits of the network, a flag for `cidr`, and the length.
-fn encode_address(address: IpAddr) -> Vec<u8> {
-    match address {
-        IpAddr::V4(address) => [&[2, 32, 0, 4], &address.octets()[..]].concat(),
-        IpAddr::V6(address) => [&[3, 128, 0, 16], &address.octets()[..]].concat(),
-    }
+fn encode_address(text: &str, is_network: bool) -> Option<Vec<u8>> {
+    let (address, bits) = text.split_once('/').unwrap_or((text, ""));
+    let (family, bytes) = match address.parse().ok()? {
+        IpAddr::V4(address) => (2, address.octets().to_vec()),
+        IpAddr::V6(address) => (3, address.octets().to_vec()),
+    };
+    let length = u8::try_from(bytes.len()).ok()?;
+    let bits = if bits.is_empty() {
+        length * 8
+    } else {
+        bits.parse().ok()?
+    };
+    (bits <= length * 8).then(|| [vec![family, bits, is_network.into(), length], bytes].concat())
+}
+
+/// An amount is stored in hundredths.
+fn encode_money(text: &str) -> Option<Vec<u8>> {
+    let (whole, cents) = text.split_once('.').unwrap_or((text, ""));
+    (cents.len() <= 2).then_some(())?;
+    encode_integer(&format!("{whole}{cents:0<2}"), 8)
+}
+
+fn encode_doubles(text: &str, count: usize) -> Option<Vec<u8>> {
+    let numbers = text.trim_matches(['(', ')', '{', '}']).split(',');
+    let numbers = numbers.map(|number| Some(number.trim().parse::<f64>().ok()?.to_be_bytes()));
+    let numbers: Vec<_> = numbers.collect::<Option<_>>()?;
+    (numbers.len() == count).then(|| numbers.concat())
 }
 
 /// Prints JSON as `jsonb` does: with spaces, without exponents, and with the shortest key first.
-fn print_jsonb(json: &Value) -> String {
+pub(crate) fn print_jsonb(json: &Value) -> String {
     match json {
         Value::Array(items) => format!(
             "[{}]",

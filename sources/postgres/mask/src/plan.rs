@@ -6,22 +6,35 @@ use holdfast_types::mask::MaskSecret;
 use holdfast_types::{Fault, printable};
 use std::collections::BTreeMap;
 
+use crate::column_type::ValueType;
 use crate::constants::encode_constant;
-use crate::draft::{Guess, MissingRules, guess_rule};
-use crate::rows::{ColumnMask, TableMask};
-use crate::rules::{MaskRules, Rule, TableRules, refuse_line};
+use crate::draft::MissingRules;
+use crate::guesses::Guesser;
+use crate::rows::{ColumnMask, KeptRows, TableMask};
+use crate::rule_names::check_names;
+use crate::rules::{KEEP_ROWS, KeptValue, MaskRules, Rule, refuse_line};
+use crate::samples::Samples;
 use crate::tables::{ColumnPurpose, MaskedColumn, MaskedTables};
-use crate::values::ADDRESS_LENGTH;
+use crate::values::{ADDRESS_LENGTH, JsonMask};
 
 /// The masks of one database, in one job.
 #[derive(Debug)]
 pub struct MaskPlan {
-    tables: MaskedTables,
-    masks: BTreeMap<QualifiedName, BTreeMap<String, ColumnMask>>,
+    pub(crate) tables: MaskedTables,
+    pub(crate) masks: BTreeMap<QualifiedName, BTreeMap<String, ColumnPlan>>,
     secret: MaskSecret,
     is_utf8: bool,
     /// The columns that have their rule from `otherwise`, each with that rule.
     pub unlisted: Vec<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct ColumnPlan {
+    pub(crate) mask: ColumnMask,
+    /// Its values in the rows that stay as they are.
+    kept_values: Vec<Vec<u8>>,
+    /// Whether other rows may name a row by it.
+    is_key: bool,
 }
 
 pub(crate) fn show_column(table: &QualifiedName, column: &str) -> String {
@@ -29,21 +42,23 @@ pub(crate) fn show_column(table: &QualifiedName, column: &str) -> String {
 }
 
 impl MaskPlan {
-    /// `known` has the names of all relations, also of those whose rows are left out.
+    /// `known` has the names of all relations, also of those whose rows are left out. Blocking.
     ///
     /// # Errors
     /// `InvalidArgument` if a rule does not fit its column, and `FailedPrecondition` if a column has none.
     pub fn new(
         rules: &MaskRules,
         tables: MaskedTables,
+        samples: &Samples,
         known: &[QualifiedName],
-        (secret, encoding): (MaskSecret, &str),
+        secret: MaskSecret,
     ) -> Result<Self, Fault> {
         // With `otherwise`, a mistyped name leaks nothing, and a dropped column must not stop the copy.
         if !rules.scrambles_others {
             check_names(rules, &tables, known)?;
         }
-        if let Some(missing) = MissingRules::find(rules, &tables) {
+        let guesser = Guesser::new(rules, &tables, samples);
+        if let Some(missing) = MissingRules::collect(&guesser) {
             return Err(missing
                 .refuse()
                 .hint(format!("add these lines to the mask:\n{}", missing.draft)));
@@ -52,11 +67,11 @@ impl MaskPlan {
         let mut unlisted = Vec::new();
         for (table, column) in tables.list_columns() {
             let name = show_column(table, &column.name);
-            let written = rules.find(table, &column.name);
-            let rule = guess_rule(rules, &tables, table, column, Guess::Otherwise);
+            let rule = guesser.choose(table, column).rule;
             let rule = rule.ok_or_else(|| Fault::internal(format!("{name} has lost its rule")))?;
-            let checked = check_parents(rules, &tables, column, &rule)
-                .and_then(|()| make_mask(column, &rule));
+            let written = rules.find(table, &column.name);
+            let checked =
+                check_parents(&guesser, column, &rule).and_then(|()| make_mask(column, &rule));
             let mask = checked.map_err(|why| {
                 let what = format!("cannot use {} for {name}: {}", rule.name(), why.message);
                 let fault = written
@@ -69,16 +84,29 @@ impl MaskPlan {
             if written.is_none() {
                 unlisted.push(format!("{name} ({})", rule.name()));
             }
+            let kept = rules
+                .list_kept_rows(table)
+                .filter(|kept| kept.column == column.name);
+            let plan = ColumnPlan {
+                mask: add_paths(&guesser, table, column, mask)?,
+                kept_values: kept
+                    .map(|kept| encode_kept(column, kept))
+                    .collect::<Result<_, _>>()?,
+                is_key: column.purpose == ColumnPurpose::Key
+                    || column.is_referenced
+                    || !column.parents.is_empty()
+                    || column.column_type.value == ValueType::Uuid,
+            };
             masks
                 .entry(table.clone())
                 .or_default()
-                .insert(column.name.clone(), mask);
+                .insert(column.name.clone(), plan);
         }
         Ok(Self {
             tables,
             masks,
             secret,
-            is_utf8: encoding == "UTF8",
+            is_utf8: samples.is_utf8,
             unlisted,
         })
     }
@@ -87,9 +115,19 @@ impl MaskPlan {
     pub fn count_columns(&self) -> (usize, usize) {
         let all = || self.masks.values().flat_map(BTreeMap::values);
         (
-            all().filter(|mask| **mask != ColumnMask::Keep).count(),
+            all().filter(|own| own.mask != ColumnMask::Keep).count(),
             all().count(),
         )
+    }
+
+    /// Lists the columns by whose values some rows stay as they are.
+    pub fn list_kept_rows(&self) -> impl Iterator<Item = String> {
+        self.masks.iter().flat_map(|(table, columns)| {
+            let choosing = columns
+                .iter()
+                .filter(|(_, own)| !own.kept_values.is_empty());
+            choosing.map(|(column, _)| show_column(table, column))
+        })
     }
 
     /// Returns `None` if all columns of a relation are kept.
@@ -99,109 +137,88 @@ impl MaskPlan {
     pub fn find_mask(&self, layout: &Layout) -> Result<Option<TableMask>, Fault> {
         let table = self.tables.find_top(layout.qualified_name());
         let mut columns = Vec::new();
-        for column in &layout.columns {
-            let mask = self
+        let mut kept_rows = KeptRows::default();
+        for (place, column) in layout.columns.iter().enumerate() {
+            let own = self
                 .masks
                 .get(&table)
                 .and_then(|masks| masks.get(&column.name));
             let unplanned =
                 || Fault::internal(format!("{} has no mask", show_column(&table, &column.name)));
-            columns.push(mask.ok_or_else(unplanned)?.clone());
+            let own = own.ok_or_else(unplanned)?;
+            columns.push(own.mask.clone());
+            kept_rows.columns.push(if own.is_key {
+                own.mask.clone()
+            } else {
+                ColumnMask::Keep
+            });
+            kept_rows
+                .values
+                .extend(own.kept_values.iter().map(|value| (place, value.clone())));
         }
         let is_kept = columns.iter().all(|mask| *mask == ColumnMask::Keep);
         Ok((!is_kept).then_some(TableMask {
             columns,
+            kept_rows,
             secret: self.secret,
             is_utf8: self.is_utf8,
         }))
     }
 }
 
-/// Refuses rules for tables and columns that do not exist. The user may have meant one that does.
-fn check_names(
-    rules: &MaskRules,
-    tables: &MaskedTables,
-    known: &[QualifiedName],
-) -> Result<(), Fault> {
-    let mut by_name: BTreeMap<&str, Vec<&QualifiedName>> = BTreeMap::new();
-    for table in known {
-        by_name.entry(&table.name).or_default().push(table);
-    }
-    for (header, section) in &rules.tables {
-        let mut meant = by_name
-            .get(header.name.as_str())
-            .cloned()
-            .unwrap_or_default();
-        meant.retain(|table| {
-            header
-                .schema
-                .as_ref()
-                .is_none_or(|schema| *schema == table.schema)
-        });
-        if meant.is_empty() {
-            let what = format!("the backup has no table {}", header.name);
-            return Err(refuse_line(section.line, &what)
-                .hint("correct its schema, name or case, or remove its lines"));
-        }
-        check_columns(rules, tables, &meant, section)?;
-    }
-    Ok(())
+fn encode_kept(column: &MaskedColumn, kept: &KeptValue) -> Result<Vec<u8>, Fault> {
+    encode_constant(&column.column_type, &kept.constant).map_err(|expected| {
+        let what = format!("in {KEEP_ROWS}, column {} takes {expected}", column.name);
+        refuse_line(kept.line, &what).hint("correct the value")
+    })
 }
 
-/// Checks that each column of a section is in one of the tables that its header means.
-fn check_columns(
-    rules: &MaskRules,
-    tables: &MaskedTables,
-    meant: &[&QualifiedName],
-    section: &TableRules,
-) -> Result<(), Fault> {
-    for (column, written) in &section.columns {
-        let mut refusal = None;
-        for table in meant {
-            let top = tables.find_top((*table).clone());
-            let is_generated = tables
-                .by_name
-                .get(&top)
-                .map(|own| own.generated.contains(column));
-            let inherited = rules.find(&top, column).filter(|_| top != **table);
-            if inherited.is_some_and(|own| own.rule != written.rule) {
-                let what = format!("{table} is a partition, and takes the rules of {top}");
-                return Err(refuse_line(written.line, &what).hint("remove its lines"));
-            }
-            refusal = match is_generated {
-                Some(true) if written.rule != Rule::Keep => Some((
-                    format!("{table}.{column} is generated"),
-                    "remove its rule: it is computed from the masked columns",
-                )),
-                Some(false) if tables.find_column(&top, column).is_none() => Some((
-                    format!("table {table} has no column {column}"),
-                    "correct its name or case, or remove it",
-                )),
-                _ => None,
-            };
-            if refusal.is_none() {
-                break;
-            }
+/// Adds what the file and the sample say about the places in a column's JSON.
+fn add_paths(
+    guesser: &Guesser<'_>,
+    table: &QualifiedName,
+    column: &MaskedColumn,
+    mask: ColumnMask,
+) -> Result<ColumnMask, Fault> {
+    let mut written = guesser.rules.list_paths(table, &column.name);
+    written.retain(|(path, _)| {
+        guesser
+            .tables
+            .find_column(table, &format!("{}.{path}", column.name))
+            .is_none()
+    });
+    let own = &column.column_type;
+    let mut paths = match (&mask, written.first()) {
+        (ColumnMask::Scramble(..), _) if own.may_have_json() => {
+            guesser.make_json_mask(table, column)
         }
-        if let Some((what, hint)) = refusal {
-            return Err(refuse_line(written.line, &what).hint(hint));
+        (ColumnMask::Keep, Some(_)) if own.may_have_json() => {
+            let mut paths = JsonMask::default();
+            paths.rule = Some(Rule::Keep);
+            paths
         }
+        (_, None) => return Ok(mask),
+        (_, Some((_, rule))) => {
+            let what = format!(
+                "{} takes no rules for paths",
+                show_column(table, &column.name)
+            );
+            let hint = "a path is in a column of JSON or text that has the rule keep or scramble";
+            return Err(refuse_line(rule.line, &what).hint(hint));
+        }
+    };
+    for (path, rule) in written {
+        paths.add_path(path.split('.')).rule = Some(rule.rule.clone());
     }
-    Ok(())
+    paths.spread_wildcards();
+    Ok(ColumnMask::Scramble(own.clone(), paths))
 }
 
 /// Checks that a column's foreign keys still hold.
-fn check_parents(
-    rules: &MaskRules,
-    tables: &MaskedTables,
-    column: &MaskedColumn,
-    rule: &Rule,
-) -> Result<(), Fault> {
+fn check_parents(guesser: &Guesser<'_>, column: &MaskedColumn, rule: &Rule) -> Result<(), Fault> {
     for (table, name) in &column.parents {
-        let parent = tables.find_column(table, name);
-        let Some(theirs) =
-            parent.and_then(|parent| guess_rule(rules, tables, table, parent, Guess::Otherwise))
-        else {
+        let parent = guesser.tables.find_column(table, name);
+        let Some(theirs) = parent.and_then(|parent| guesser.choose(table, parent).rule) else {
             continue;
         };
         let holds = match rule {
@@ -246,7 +263,9 @@ pub(crate) fn make_mask(column: &MaskedColumn, rule: &Rule) -> Result<ColumnMask
         ),
         (Rule::Null, _) if column.not_null => refuse("it is NOT NULL", "use set or scramble"),
         (Rule::Null, _) => Ok(ColumnMask::Null),
-        (Rule::Scramble, _) if own.has_scramble() => Ok(ColumnMask::Scramble(own.clone())),
+        (Rule::Scramble, _) if own.has_scramble() => {
+            Ok(ColumnMask::Scramble(own.clone(), JsonMask::default()))
+        }
         (Rule::Scramble, _) => refuse(
             &format!("type {type_name} has no scramble"),
             "use null, set or keep",
@@ -259,7 +278,10 @@ pub(crate) fn make_mask(column: &MaskedColumn, rule: &Rule) -> Result<ColumnMask
             "use scramble",
         ),
         (Rule::Set(text), _) if own.is_array && ["[]", "{}"].contains(&text.as_str()) => {
-            Ok(ColumnMask::EmptyArray)
+            Ok(ColumnMask::Empty(own.clone()))
+        }
+        (Rule::Set(text), _) if text.is_empty() && own.is_emptied_by_value() => {
+            Ok(ColumnMask::Empty(own.clone()))
         }
         (Rule::Set(text), _) => match encode_constant(own, text) {
             Ok(value) => Ok(ColumnMask::Set(value)),

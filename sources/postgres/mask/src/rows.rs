@@ -7,9 +7,8 @@ use holdfast_postgres_state::RowBlock;
 use holdfast_types::Fault;
 use holdfast_types::mask::MaskSecret;
 
-use crate::column_type::{ColumnType, ValueType};
-use crate::permutation::Scrambler;
-use crate::values::{ADDRESS_LENGTH, scramble_value, write_address};
+use crate::column_type::ColumnType;
+use crate::values::{JsonMask, ValueMasker, write_empty};
 
 /// The length of a null.
 const NULL: i32 = -1;
@@ -20,15 +19,33 @@ pub(crate) enum ColumnMask {
     Keep,
     Null,
     Set(Vec<u8>),
-    EmptyArray,
-    Scramble(ColumnType),
+    Empty(ColumnType),
+    Scramble(ColumnType, JsonMask),
     Email(ColumnType),
+}
+
+/// The rows that stay as they are.
+#[derive(Debug, Default)]
+pub(crate) struct KeptRows {
+    /// A row stays if it has one of these values, each in the column with that index.
+    pub(crate) values: Vec<(usize, Vec<u8>)>,
+    /// The masks of such a row. Its keys are still masked, or other rows would not find it.
+    pub(crate) columns: Vec<ColumnMask>,
+}
+
+impl KeptRows {
+    pub(crate) fn has(&self, row: &[u8]) -> bool {
+        self.values.iter().any(|(column, wanted)| {
+            matches!(fields_of(row).nth(*column), Some(Field::Value(value)) if value == wanted)
+        })
+    }
 }
 
 /// The masks of a relation's columns.
 #[derive(Debug)]
 pub struct TableMask {
     pub(crate) columns: Vec<ColumnMask>,
+    pub(crate) kept_rows: KeptRows,
     pub(crate) secret: MaskSecret,
     pub(crate) is_utf8: bool,
 }
@@ -57,12 +74,17 @@ impl TableMask {
         out: &mut Vec<u8>,
     ) -> Result<(), Fault> {
         let mut writer = RowWriter {
-            scrambler: Scrambler::new(self.secret),
-            is_utf8: self.is_utf8,
+            masker: ValueMasker::new(self.secret, self.is_utf8),
             out,
         };
         for row in rows {
-            let written = writer.write_row(&self.columns, row?);
+            let row = row?;
+            let masks = if self.kept_rows.has(row) {
+                &self.kept_rows.columns
+            } else {
+                &self.columns
+            };
+            let written = writer.write_row(masks, row);
             written.ok_or_else(|| {
                 Fault::corrupted("cannot mask a value, because it lacks the format of its type")
             })?;
@@ -73,8 +95,7 @@ impl TableMask {
 
 /// Each method returns `None` if its input is malformed.
 struct RowWriter<'a> {
-    scrambler: Scrambler,
-    is_utf8: bool,
+    masker: ValueMasker,
     out: &'a mut Vec<u8>,
 }
 
@@ -104,7 +125,7 @@ impl RowWriter<'_> {
 
     fn write_value(&mut self, mask: &ColumnMask, value: &[u8]) -> Option<()> {
         match mask {
-            ColumnMask::Scramble(own) | ColumnMask::Email(own) if own.is_array => {
+            ColumnMask::Scramble(own, _) | ColumnMask::Email(own) if own.is_array => {
                 self.write_array(mask, value)
             }
             _ => self.write_element(mask, value),
@@ -133,30 +154,9 @@ impl RowWriter<'_> {
             ColumnMask::Keep => out.extend(value),
             ColumnMask::Null => return None,
             ColumnMask::Set(constant) => out.extend(constant),
-            ColumnMask::EmptyArray => {
-                out.put_u64(0);
-                out.extend(value.get(8..12)?);
-            }
-            ColumnMask::Scramble(own) => {
-                scramble_value(&mut self.scrambler, (&own.value, self.is_utf8), value, out)?
-            }
-            ColumnMask::Email(own) => {
-                let is_padded = own.value == ValueType::PaddedText;
-                let address = if is_padded {
-                    value.trim_ascii_end()
-                } else {
-                    value
-                };
-                write_address(&self.scrambler, (address, self.is_utf8), out);
-                own.pad(
-                    if address.is_empty() {
-                        0
-                    } else {
-                        ADDRESS_LENGTH
-                    },
-                    out,
-                );
-            }
+            ColumnMask::Empty(own) => write_empty(own, value, out)?,
+            ColumnMask::Scramble(own, paths) => self.masker.scramble(own, paths, value, out)?,
+            ColumnMask::Email(own) => self.masker.make_address(own, value, out),
         }
         Some(())
     }

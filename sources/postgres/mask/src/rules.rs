@@ -11,6 +11,8 @@ use toml::de::{DeTable, DeValue};
 const EXAMPLE: &str = "below a line such as [public.users], write keep, null, scramble or email = [\"column\"], or \
     set = { column = \"value\" }";
 
+pub(crate) const KEEP_ROWS: &str = "keep_rows";
+
 /// What becomes of a column's values.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rule {
@@ -44,7 +46,17 @@ pub(crate) struct WrittenRule {
 #[derive(Debug, Default)]
 pub(crate) struct TableRules {
     pub(crate) line: usize,
+    /// By the name of a column, or of a path in one.
     pub(crate) columns: BTreeMap<String, WrittenRule>,
+    pub(crate) kept_rows: Vec<KeptValue>,
+}
+
+/// The rows with this value stay as they are.
+#[derive(Debug)]
+pub(crate) struct KeptValue {
+    pub(crate) column: String,
+    pub(crate) constant: String,
+    pub(crate) line: usize,
 }
 
 /// A table's name in a header. Without a schema, it stands for that table in every schema.
@@ -83,10 +95,24 @@ impl MaskRules {
             let document = section.parse()?;
             rules.add_level(&section, document.get_ref(), &[])?;
         }
+        for (header, section) in &rules.tables {
+            let general = TableHeader {
+                schema: None,
+                name: header.name.clone(),
+            };
+            for (column, rule) in rules
+                .tables
+                .get(&general)
+                .iter()
+                .flat_map(|own| &own.columns)
+            {
+                section.check_agreement(column, rule)?;
+            }
+        }
         Ok(rules)
     }
 
-    /// Returns the rule that the file has for a column. A header with a schema goes first.
+    /// Returns the rule that the file has for a column.
     pub(crate) fn find(&self, table: &QualifiedName, column: &str) -> Option<&WrittenRule> {
         self.list_sections(table)
             .find_map(|section| section.columns.get(column))
@@ -96,6 +122,28 @@ impl MaskRules {
     pub(crate) fn list_columns(&self, table: &QualifiedName) -> impl Iterator<Item = &String> {
         self.list_sections(table)
             .flat_map(|section| section.columns.keys())
+    }
+
+    /// Lists the rules for paths in a column, such as `profile.name`, each with the steps after the column.
+    pub(crate) fn list_paths(
+        &self,
+        table: &QualifiedName,
+        column: &str,
+    ) -> Vec<(&str, &WrittenRule)> {
+        let written = self
+            .list_sections(table)
+            .flat_map(|section| &section.columns);
+        written
+            .filter_map(|(name, rule)| Some((name.strip_prefix(column)?.strip_prefix('.')?, rule)))
+            .collect()
+    }
+
+    pub(crate) fn list_kept_rows(
+        &self,
+        table: &QualifiedName,
+    ) -> impl Iterator<Item = &KeptValue> + use<'_> {
+        self.list_sections(table)
+            .flat_map(|section| &section.kept_rows)
     }
 
     fn list_sections(&self, table: &QualifiedName) -> impl Iterator<Item = &TableRules> + use<'_> {
@@ -119,7 +167,7 @@ impl MaskRules {
             let line = section.find_line(key.span().start);
             let key: &str = key.get_ref();
             match (value.get_ref(), path) {
-                (DeValue::Table(inner), _) if path.len() < 2 && !is_set(key, inner, path) => {
+                (DeValue::Table(inner), _) if path.len() < 2 && !is_rule(key, inner, path) => {
                     self.add_level(section, inner, &[path, &[key]].concat())?;
                 }
                 (DeValue::String(rule), []) if key == "otherwise" && rule == "scramble" => {
@@ -137,53 +185,47 @@ impl MaskRules {
                     );
                 }
                 (value, _) => {
-                    let columns = read_columns(section, key, value, line)?;
-                    self.add_rules(read_header(path), section.first_line, columns)?;
+                    let table = self.tables.entry(read_header(path)).or_insert(TableRules {
+                        line: section.first_line,
+                        ..TableRules::default()
+                    });
+                    if key == KEEP_ROWS {
+                        table.kept_rows.extend(read_kept_rows(value, line)?);
+                        continue;
+                    }
+                    for (column, rule) in read_columns(section, key, value, line)? {
+                        table.check_agreement(&column, &rule)?;
+                        table.columns.insert(column, rule);
+                    }
                 }
             }
         }
         Ok(())
     }
+}
 
-    fn add_rules(
-        &mut self,
-        header: TableHeader,
-        line: usize,
-        columns: Vec<(String, WrittenRule)>,
-    ) -> Result<(), Fault> {
-        let table = self.tables.entry(header).or_insert(TableRules {
-            line,
-            columns: BTreeMap::new(),
-        });
-        for (column, new) in columns {
-            if let Some(old) = table
-                .columns
-                .get(&column)
-                .filter(|old| old.rule != new.rule)
-            {
-                let what = format!(
-                    "column {column} has another rule in line {}",
-                    old.line.min(new.line)
-                );
-                return Err(
-                    refuse_line(old.line.max(new.line), &what).hint("remove one of the two")
-                );
-            }
-            table.columns.insert(column, new);
-        }
-        Ok(())
+impl TableRules {
+    fn check_agreement(&self, column: &str, new: &WrittenRule) -> Result<(), Fault> {
+        let Some(old) = self.columns.get(column).filter(|old| old.rule != new.rule) else {
+            return Ok(());
+        };
+        let what = format!(
+            "column {column} has another rule in line {}",
+            old.line.min(new.line)
+        );
+        Err(refuse_line(old.line.max(new.line), &what).hint("remove one of the two"))
     }
 }
 
 /// Tells the rule `set` of `[users]` from the table `[public.set]`, which has lists.
-fn is_set(key: &str, inner: &DeTable<'_>, path: &[&str]) -> bool {
+fn is_rule(key: &str, inner: &DeTable<'_>, path: &[&str]) -> bool {
     let is_list = |value: &Spanned<DeValue<'_>>| {
         value
             .get_ref()
             .as_array()
             .is_some_and(|list| !list.is_empty())
     };
-    key == "set" && !path.is_empty() && !inner.values().any(is_list)
+    !path.is_empty() && (key == KEEP_ROWS || key == "set" && !inner.values().any(is_list))
 }
 
 fn read_header(path: &[&str]) -> TableHeader {
@@ -245,6 +287,29 @@ fn read_columns(
     Ok(columns)
 }
 
+/// Reads `keep_rows = { is_staff = true, id = [1, 2] }`.
+fn read_kept_rows(value: &DeValue<'_>, line: usize) -> Result<Vec<KeptValue>, Fault> {
+    let refuse = || {
+        refuse_line(line, "keep_rows takes columns with values")
+            .hint("write keep_rows = { is_staff = true }, or keep_rows = { id = [1, 2] }")
+    };
+    let mut kept = Vec::new();
+    for (column, values) in value.as_table().ok_or_else(refuse)? {
+        let values = match values.get_ref() {
+            DeValue::Array(list) => list.iter().collect(),
+            _ => vec![values],
+        };
+        for value in values {
+            kept.push(KeptValue {
+                column: column.get_ref().to_string(),
+                constant: read_constant(value.get_ref()).ok_or_else(refuse)?,
+                line,
+            });
+        }
+    }
+    Ok(kept)
+}
+
 fn read_constant(value: &DeValue<'_>) -> Option<String> {
     Some(match value {
         DeValue::String(text) => text.to_string(),
@@ -262,7 +327,9 @@ fn read_constant(value: &DeValue<'_>) -> Option<String> {
 
 fn split_sections(text: &str) -> Vec<Section<'_>> {
     let mut sections = Vec::new();
-    let (mut start, mut end, mut first_line) = (0, 0, 1);
+    let mut start = 0;
+    let mut end = 0;
+    let mut first_line = 1;
     let mut is_in_long_string = false;
     for (line, number) in text.split_inclusive('\n').zip(1..) {
         if line.trim_start().starts_with('[') && !is_in_long_string {
@@ -270,7 +337,8 @@ fn split_sections(text: &str) -> Vec<Section<'_>> {
                 text: &text[start..end],
                 first_line,
             });
-            (start, first_line) = (end, number);
+            start = end;
+            first_line = number;
         }
         let quotes = line.matches("\"\"\"").count() + line.matches("'''").count();
         is_in_long_string ^= quotes % 2 == 1 && !line.trim_start().starts_with('#');
@@ -317,7 +385,7 @@ mod tests {
     #[test]
     fn a_table_may_have_several_sections_and_spellings() {
         let text = "\u{feff}otherwise = 'scramble'\r\n[users]\r\nkeep = 'id'\r\nset = { age = 0x10, tags = [] }\r\n\
-            [public.users] # new\r\nnull = [\r\n  'id',\r\n]\r\n[\"public.users\"]\r\nemail = ['mail']\r\n\
+            [public.users] # new\r\nnull = [\r\n  'key',\r\n]\r\n[\"public.users\"]\r\nemail = ['mail']\r\n\
             [public.users.set]\r\nborn = 1990-01-01";
         let rules = MaskRules::parse(text).expect("rules");
         let find = |schema, column| {
@@ -325,7 +393,7 @@ mod tests {
             Some((found.rule.clone(), found.line))
         };
         assert!(rules.scrambles_others);
-        assert_eq!(find("public", "id"), Some((Rule::Null, 7)));
+        assert_eq!(find("public", "key"), Some((Rule::Null, 7)));
         assert_eq!(find("tenant", "id"), Some((Rule::Keep, 3)));
         assert_eq!(find("public", "age"), Some((Rule::Set("16".to_owned()), 4)));
         assert_eq!(find("public", "mail"), Some((Rule::Email, 10)));
@@ -345,6 +413,12 @@ mod tests {
                 4,
                 "another rule in line 2",
             ),
+            (
+                "[s.a]\nkeep = ['x']\n[a]\nnull = ['x']",
+                4,
+                "another rule in line 2",
+            ),
+            ("[a]\nkeep_rows = ['x']", 2, "columns with values"),
             ("\nkeep = ['x']", 2, "not below a table"),
             ("[a]\notherwise = 'scramble'", 2, "above the first table"),
             ("otherwise = 'keep'", 1, "above the first table"),

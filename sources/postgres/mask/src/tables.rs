@@ -1,11 +1,12 @@
 //! The tables of a database as rules see them: a partitioned table is one, with the rows of all its partitions.
 
 use holdfast_postgres_log::summary::is_orm_table;
-use holdfast_postgres_schema::definition::table_items::{TableItems, has_name};
+use holdfast_postgres_schema::definition::table_items::{DumpedConstraint, TableItems, has_name};
 use holdfast_postgres_schema::{Archive, Clause, Entry, Kind};
 use holdfast_postgres_server::identifier::{qualified, quote};
 use holdfast_postgres_server::layout::{Column, Handling, Layout, WholeReason};
 use holdfast_postgres_server::qualified_name::QualifiedName;
+use holdfast_postgres_server::sql_tokens::unquote;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::column_type::{ColumnType, DefinedTypes};
@@ -23,6 +24,24 @@ pub(crate) struct MaskedColumn {
     pub(crate) is_distinct: bool,
     /// The columns to which its foreign keys refer.
     pub(crate) parents: Vec<(QualifiedName, String)>,
+    /// Whether a foreign key refers to it.
+    pub(crate) is_referenced: bool,
+    /// Whether a check compares it with another column.
+    pub(crate) is_compared: bool,
+    /// Its default, if that is a text.
+    pub(crate) default: Option<String>,
+    /// The base type and the checks of its domain, as SQL.
+    pub(crate) domain: Option<String>,
+}
+
+/// A check, a unique key or a domain.
+#[derive(Debug)]
+pub(crate) struct TableConstraint {
+    /// What an error calls it.
+    pub(crate) name: String,
+    /// The clause of `CREATE TABLE`. A domain has none.
+    pub(crate) clause: Option<String>,
+    pub(crate) columns: Vec<String>,
 }
 
 /// What a definition needs a column's values for. The first that applies counts.
@@ -43,7 +62,8 @@ pub(crate) enum ColumnPurpose {
 pub(crate) struct MaskedTable {
     pub(crate) columns: Vec<MaskedColumn>,
     pub(crate) generated: Vec<String>,
-    /// Whether it is an ORM's record of migrations, or an extension's.
+    pub(crate) constraints: Vec<TableConstraint>,
+    /// Whether it is an ORM's own, or an extension's.
     pub(crate) is_of_tool: bool,
 }
 
@@ -74,12 +94,12 @@ impl MaskedTables {
         }
         for key in entries().filter_map(Entry::read_foreign_key) {
             let parent = tables.find_top(key.parent);
-            let Some(table) = tables.by_name.get_mut(&tables.find_top(key.table)) else {
-                continue;
-            };
+            let child = tables.find_top(key.table);
             for (own, theirs) in key.columns.iter().zip(key.parent_columns) {
-                let column = table.columns.iter_mut().find(|column| column.name == *own);
-                if let Some(column) = column {
+                if let Some(column) = tables.find_column_mut(&parent, &theirs) {
+                    column.is_referenced = true;
+                }
+                if let Some(column) = tables.find_column_mut(&child, own) {
                     column.parents.push((parent.clone(), theirs));
                 }
             }
@@ -100,10 +120,30 @@ impl MaskedTables {
         columns.find(|own| own.name == column)
     }
 
+    fn find_column_mut(
+        &mut self,
+        table: &QualifiedName,
+        column: &str,
+    ) -> Option<&mut MaskedColumn> {
+        let mut columns = self.by_name.get_mut(table)?.columns.iter_mut();
+        columns.find(|own| own.name == column)
+    }
+
+    /// Whether a table is an ORM's own or an extension's, so that a copy needs it as it is.
+    #[must_use]
+    pub fn is_of_tool(&self, table: &QualifiedName) -> bool {
+        self.by_name.get(table).is_some_and(|own| own.is_of_tool)
+    }
+
     pub(crate) fn list_columns(&self) -> impl Iterator<Item = (&QualifiedName, &MaskedColumn)> {
         let tables = self.by_name.iter();
         tables.flat_map(|(name, table)| table.columns.iter().map(move |column| (name, column)))
     }
+}
+
+/// Reads a default such as `'draft'::"text"`.
+fn read_text_default(sql: &str) -> Option<String> {
+    sql.starts_with('\'').then(|| unquote(sql))?
 }
 
 /// What pg_dump's text says about columns.
@@ -115,7 +155,7 @@ struct Definitions<'a> {
     /// The quoted tables and columns that own a sequence.
     counters: BTreeSet<(&'a str, &'a str)>,
     keys: BTreeMap<QualifiedName, Vec<String>>,
-    unique_keys: BTreeSet<(QualifiedName, Vec<String>)>,
+    unique_keys: BTreeMap<QualifiedName, Vec<Vec<String>>>,
     /// The unique indexes and constraints that follow each table's definition.
     constraints: BTreeMap<QualifiedName, Vec<&'a Entry>>,
 }
@@ -145,6 +185,10 @@ impl<'a> Definitions<'a> {
                     .push(entry);
             }
         }
+        let mut unique_keys: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (table, key) in entries().filter_map(Entry::read_unique_key) {
+            unique_keys.entry(table).or_default().push(key);
+        }
         Self {
             constraints,
             types: DefinedTypes::new(archive),
@@ -152,7 +196,7 @@ impl<'a> Definitions<'a> {
             partition_keys,
             counters: entries().filter_map(Entry::read_owning_column).collect(),
             keys: entries().filter_map(Entry::read_primary_key).collect(),
-            unique_keys: entries().filter_map(Entry::read_unique_key).collect(),
+            unique_keys,
         }
     }
 
@@ -172,13 +216,32 @@ impl<'a> Definitions<'a> {
                 .iter()
                 .any(|entry| has_name(&entry.definition, &column.name))
         };
+        let describe_check = |check: &DumpedConstraint| {
+            let names = layout.columns.iter().map(|column| column.name.clone());
+            TableConstraint {
+                name: format!("constraint {}", check.name),
+                clause: Some(check.definition.clone()),
+                columns: names
+                    .filter(|name| has_name(&check.definition, name))
+                    .collect(),
+            }
+        };
+        let inline_checks: Vec<_> = items.constraints.iter().map(describe_check).collect();
         let describe = |column: &Column| MaskedColumn {
             is_checked: has_column(&checks, column)
                 || items
                     .constraints
                     .iter()
                     .any(|check| has_name(&check.definition, &column.name))
-                || self.types.is_domain(column),
+                || self.types.find_domain(column).is_some(),
+            is_compared: inline_checks
+                .iter()
+                .any(|check| check.columns.len() > 1 && check.columns.contains(&column.name)),
+            is_referenced: false,
+            default: items
+                .column(&column.name)
+                .and_then(|own| read_text_default(own.default.as_deref()?)),
+            domain: self.types.find_domain(column).map(str::to_owned),
             is_distinct: has_column(&indexes, column),
             name: column.name.clone(),
             type_name: column.type_name.clone(),
@@ -187,10 +250,32 @@ impl<'a> Definitions<'a> {
             purpose: self.find_purpose(name, &items, &column.name),
             parents: Vec::new(),
         };
+        let columns: Vec<_> = layout.columns.iter().map(describe).collect();
+        let domains = columns.iter().filter(|column| column.domain.is_some());
+        let domains = domains.map(|column| TableConstraint {
+            name: format!("domain {}", column.type_name),
+            clause: None,
+            columns: vec![column.name.clone()],
+        });
+        let unique_keys = self.unique_keys.get(name).into_iter().flatten();
+        let unique_keys = unique_keys.chain(self.keys.get(name)).map(|key| {
+            let quoted: Vec<_> = key.iter().map(|column| quote(column)).collect();
+            TableConstraint {
+                name: format!("the unique key ({})", key.join(", ")),
+                clause: Some(format!("UNIQUE ({})", quoted.join(", "))),
+                columns: key.clone(),
+            }
+        });
         MaskedTable {
-            columns: layout.columns.iter().map(describe).collect(),
+            constraints: inline_checks
+                .into_iter()
+                .chain(domains)
+                .chain(unique_keys)
+                .collect(),
+            columns,
             generated: layout.generated.clone(),
             is_of_tool: is_orm_table(&name.name)
+                || ["auth_permission", "django_content_type"].contains(&name.name.as_str())
                 || layout.handling == Handling::Whole(WholeReason::ExtensionConfiguration),
         }
     }
@@ -220,7 +305,8 @@ impl<'a> Definitions<'a> {
             ColumnPurpose::Listed
         } else if self
             .unique_keys
-            .contains(&(table.clone(), vec![column.to_owned()]))
+            .get(table)
+            .is_some_and(|keys| keys.iter().any(|key| *key == [column]))
         {
             ColumnPurpose::Unique
         } else {

@@ -8,6 +8,7 @@ pub mod definitions;
 pub(crate) mod finding;
 pub(crate) mod globals;
 pub(crate) mod logins;
+mod mask_trial;
 mod missing_roles;
 pub(crate) mod needed_roles;
 mod objects;
@@ -273,6 +274,7 @@ async fn plan_database(
     merge_findings(&mut findings, lone_partitions(selected, definitions));
     merge_findings(&mut findings, lone_children(selected, &definitions.archive));
     merge_findings(&mut findings, subscriptions(definitions));
+    findings.extend(Box::pin(mask_trial::try_masks(maintenance, selected)).await?);
     let scheduler = Box::pin(check_job_scheduler(server, restore, selected)).await?;
     merge_findings(&mut findings, scheduler);
     let patterns = patterns::findings(restore, selected, definitions)?;

@@ -9,7 +9,7 @@ mod end_times;
 mod log;
 mod log_gaps;
 mod lost_rows;
-mod mask;
+pub mod mask;
 mod point;
 mod revised_tables;
 mod sample;
@@ -25,12 +25,12 @@ use holdfast_postgres_customer::CustomerRows;
 use holdfast_postgres_layer::catalog::RelationEntry;
 use holdfast_postgres_layer::lineage::read_all;
 use holdfast_postgres_log::scratch_dirs::ScratchDirs;
-use holdfast_postgres_mask::MaskPlan;
+use holdfast_postgres_mask::{MaskPlan, RelationSample};
 use holdfast_postgres_server::layout::Oid;
-use holdfast_postgres_state::DatabaseState;
 use holdfast_postgres_state::increment::KnownState;
 use holdfast_postgres_state::instant::{InstantPosition, trim_to};
 use holdfast_postgres_state::point::UnusablePoints;
+use holdfast_postgres_state::{DatabaseState, RowLookup};
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{AsOf, ErrorCode, Fault, Position, Target, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -99,6 +99,8 @@ pub struct SelectedDatabase {
     pub customer: Option<Arc<CustomerRows>>,
     /// The masks of the rows, if the restore is a masked copy.
     pub mask: Option<Arc<MaskPlan>>,
+    /// Some rows of the relations whose masks may violate a constraint.
+    pub(crate) mask_samples: Vec<RelationSample>,
     pub without: SkippedObjects,
     pub(crate) sample: DatabaseSample,
     /// The tables of pg_cron, if the database is a standby. Its state then lacks them.
@@ -126,6 +128,7 @@ impl SelectedDatabase {
             condition: None,
             customer: None,
             mask: None,
+            mask_samples: Vec::new(),
             without: SkippedObjects::default(),
             sample: DatabaseSample::default(),
             job_tables: Vec::new(),
@@ -287,7 +290,11 @@ impl Selection {
             let tables = selected.restored_tables()?;
             selected.state.resolve(&tables, layer_reader).await?;
         }
-        Box::pin(plan_masks(restore, &mut databases, layer_reader)).await?;
+        let lookup = RowLookup {
+            scratch_dirs,
+            layer_reader,
+        };
+        Box::pin(plan_masks(restore, &mut databases, lookup)).await?;
         Box::pin(narrow_to_customer(
             restore,
             keeps_logins,

@@ -469,7 +469,10 @@ fn describe_job(job: &RestoreJob) -> (RestorePurpose, Notes) {
             notes_of(options.strict).refusing(&options.accept),
         ),
         // A problem fails it, and so leaves the last good copy in place.
-        RestoreJob::Refresh { .. } => (RestorePurpose::Restore, Notes::strict().refusing(&[])),
+        RestoreJob::Refresh { options, .. } => (
+            RestorePurpose::Restore,
+            Notes::strict().refusing(&options.accept),
+        ),
         // These two only report what they find.
         RestoreJob::Test { test, .. } => (RestorePurpose::Test(*test), notes),
         RestoreJob::Standby { standby, .. } => (RestorePurpose::Standby(standby.clone()), notes),

@@ -36,10 +36,8 @@ impl Decimal {
                 .map(|byte| byte.is_ascii_digit().then(|| byte - b'0'))
                 .collect()
         };
-        let (significant, places): (Option<_>, Option<_>) = (
-            read(whole.trim_start_matches('0')),
-            read(fraction.trim_end_matches('0')),
-        );
+        let significant: Option<_> = read(whole.trim_start_matches('0'));
+        let places: Option<_> = read(fraction.trim_end_matches('0'));
         (!whole.is_empty()).then_some(Self {
             is_negative: digits != text,
             whole: significant?,
@@ -48,7 +46,7 @@ impl Decimal {
         })
     }
 
-    fn print(&self) -> String {
+    pub(crate) fn print(&self) -> String {
         let print = |digits: &[u8]| {
             digits
                 .iter()
@@ -68,7 +66,8 @@ impl Decimal {
     fn scramble(&mut self, scrambler: &mut Scrambler) {
         let digits = self.whole.iter().chain(&self.fraction);
         scrambler.load(digits.map(|digit| Symbol::new(*digit, 10)));
-        let (has_whole, has_fraction) = (!self.whole.is_empty(), !self.fraction.is_empty());
+        let has_whole = !self.whole.is_empty();
+        let has_fraction = !self.fraction.is_empty();
         let size = find_integer_size(&scrambler.symbols, self.is_negative);
         scrambler.scramble_until(0, |digits| {
             let is_zero = |digit: Option<&Symbol>| digit.is_some_and(|digit| digit.value == 0);
@@ -89,7 +88,7 @@ impl Decimal {
     }
 
     /// Reads a finite `numeric`.
-    fn decode(mut value: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(mut value: &[u8]) -> Option<Self> {
         let _count = value.try_get_u16().ok()?;
         let weight = isize::from(value.try_get_i16().ok()?);
         let is_negative = value.try_get_u16().ok()? == NEGATIVE;
@@ -198,8 +197,28 @@ pub(super) fn scramble_numeric(
     number.encode(out)
 }
 
+pub(super) fn scramble_reals(scrambler: &mut Scrambler, value: &[u8], out: &mut Vec<u8>) {
+    for bytes in value.as_chunks().0 {
+        out.put_f32(scramble_float(
+            scrambler,
+            f32::from_be_bytes(*bytes),
+            f32::is_finite,
+        ));
+    }
+}
+
+pub(super) fn scramble_doubles(scrambler: &mut Scrambler, value: &[u8], out: &mut Vec<u8>) {
+    for bytes in value.as_chunks().0 {
+        out.put_f64(scramble_float(
+            scrambler,
+            f64::from_be_bytes(*bytes),
+            f64::is_finite,
+        ));
+    }
+}
+
 /// NaN and the infinities stay. A mask that would overflow is zero.
-pub(super) fn scramble_float<T>(scrambler: &mut Scrambler, number: T, is_finite: fn(T) -> bool) -> T
+fn scramble_float<T>(scrambler: &mut Scrambler, number: T, is_finite: fn(T) -> bool) -> T
 where
     T: Copy + Default + FromStr + LowerExp,
 {

@@ -109,6 +109,14 @@ impl RestoreServer {
         Ok(!query_rows(session, CONTEXT, &sql).await?.is_empty())
     }
 
+    /// Returns whether a database has never had a row. Returns `false` if the role cannot connect to it.
+    pub(crate) async fn is_without_rows(&self, database: &str) -> Result<bool, Fault> {
+        match self.holds_rows(database).await {
+            Err(fault) if !fault.is_retryable() => Ok(false),
+            other => Ok(!other?),
+        }
+    }
+
     /// Returns whether the database has large objects, or non-extension tables that have ever held
     /// a row.
     async fn holds_rows(&self, database: &str) -> Result<bool, Fault> {

@@ -45,7 +45,7 @@ const AS_IT_WAS: &str = "problem/as it was/";
 const UNTESTED: &str = "problem/untested/";
 
 /// What helps if masked rows violate a constraint.
-const MASK_REMEDY: &str = "give its columns rules whose values it accepts";
+const MASK_REMEDY: &str = "give its columns rules whose values it accepts, or leave its rows out if it refers to a table without rows";
 
 /// The separator between a problem and its remedy.
 const SEPARATOR: char = '\u{1f}';

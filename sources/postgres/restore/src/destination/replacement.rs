@@ -58,6 +58,7 @@ impl DatabaseRestore {
         if target.is_half_dropped(session, &replaced).await?
             || self.has_replaced_copy(session).await?
             || target.is_vacant(&replaced).await?
+            || self.is_masked_copy && target.is_without_rows(&replaced).await?
         {
             return target.drop_hidden(session, &replaced).await;
         }

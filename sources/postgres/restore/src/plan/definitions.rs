@@ -12,6 +12,8 @@ use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, RestoreOptions};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::list_in_notes;
+use super::objects::doubt;
 use crate::placement::place_database;
 use crate::select::secrets;
 use crate::select::{SelectedDatabase, TargetDatabase};
@@ -90,6 +92,9 @@ pub async fn read_definitions(
     differences.extend(remove_forbidden(&mut made, options, target));
     if is_test {
         differences.extend(remove_foreign_servers(&mut made, target));
+    }
+    if database.mask.is_some() {
+        differences.extend(remove_unneeded(&mut made, target));
     }
     if let Some(prepared) = placement.prepared() {
         differences.extend(prepared.remove_from_archive(&mut made, &newest.catalog.facts));
@@ -198,6 +203,33 @@ fn remove_foreign_servers(archive: &mut Archive, target: &TargetFacts) -> Option
         .retain(|entry| entry.label != "USER MAPPING");
     let how = "not tested, nor what depends on them: only a superuser may create their wrappers";
     Some(Finding::changed("foreign servers", how))
+}
+
+/// Removes from a masked copy what its server or role cannot create, and no table needs.
+fn remove_unneeded(archive: &mut Archive, target: &TargetFacts) -> Vec<Finding> {
+    let vital = archive.vital();
+    let is_unneeded = |entry: &&Entry| {
+        let is_optional = match entry.kind() {
+            // A provider lets its customers create extensions.
+            Kind::Extension => {
+                target.provider == Provider::Own
+                    || !target.extensions.contains_key(&entry.name)
+                    || entry.name.starts_with("pg_stat")
+            }
+            Kind::Publication | Kind::EventTrigger => true,
+            _ => entry.label == "FOREIGN DATA WRAPPER",
+        };
+        is_optional && !vital.contains(&entry.id) && doubt(entry, target).is_some()
+    };
+    let unneeded: Vec<&Entry> = archive.entries.iter().filter(is_unneeded).collect();
+    let names = unneeded.iter().map(|entry| entry.display_name());
+    let findings = list_in_notes(
+        "left out with what depends on it, because this role or server cannot create it",
+        names,
+    );
+    let gone = archive.with_dependents(unneeded.iter().map(|entry| entry.id).collect());
+    archive.remove(&gone);
+    findings
 }
 
 /// Removes what only another role may do, and no application misses.

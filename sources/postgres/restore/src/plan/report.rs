@@ -9,6 +9,7 @@ use super::speed::advise;
 use super::{ObjectPlan, patterns, plan_restore};
 use crate::resources::Resources;
 use crate::select::TargetDatabase;
+use crate::test_owners::fit_to_role;
 use crate::{Finding, PlanLevel};
 
 /// The maximum number of unchanged objects that are listed per database. The rest are only counted.
@@ -220,6 +221,8 @@ pub(crate) async fn check_restore(
             return Ok(check);
         }
     };
+    let fitted = fit_to_role(&resources.server, restore, &selection, layer_reader).await?;
+    let restore = fitted.as_deref().unwrap_or(restore);
     let plan = Box::pin(plan_restore(
         resources,
         restore,

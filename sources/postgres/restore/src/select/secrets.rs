@@ -1,5 +1,6 @@
 //! Removes the secrets that are not in rows from a copy that is made for others: a masked one, or a customer's.
 
+use holdfast_postgres_mask::remove_secrets;
 use holdfast_postgres_schema::{Archive, Kind};
 use holdfast_source::LoggedRestore;
 
@@ -46,6 +47,12 @@ pub(crate) fn remove_definitions(archive: &mut Archive) -> Vec<Finding> {
         for name in entry.remove_custom_settings() {
             let name = name.escape_debug();
             omitted.push(format!("setting {name} of {}", entry.display_name()));
+        }
+        if !removed.contains(&entry.id)
+            && let Some(definition) = remove_secrets(&entry.definition)
+        {
+            entry.definition = definition;
+            omitted.push(format!("a secret in {}", entry.display_name()));
         }
     }
     let gone = archive.with_dependents(removed.into_iter().collect());

@@ -1,4 +1,4 @@
-//! Scrambles text, and makes up addresses.
+//! Scrambles letters and digits, and makes up addresses.
 //!
 //! Texts that differ only in case get masks that differ only in case. So `citext` and an index on `lower()` still work.
 
@@ -77,7 +77,7 @@ fn find_other_place(letter: char) -> Option<(Alphabet, u16)> {
 }
 
 /// In another encoding than UTF-8, each byte beyond ASCII stands for a character without an alphabet.
-pub(super) fn decode(bytes: &[u8], is_utf8: bool) -> Cow<'_, str> {
+pub(crate) fn decode(bytes: &[u8], is_utf8: bool) -> Cow<'_, str> {
     match str::from_utf8(bytes) {
         Ok(text) if is_utf8 || text.is_ascii() => Cow::Borrowed(text),
         _ => {
@@ -88,16 +88,12 @@ pub(super) fn decode(bytes: &[u8], is_utf8: bool) -> Cow<'_, str> {
     }
 }
 
-/// Appends a text that [`decode`] has returned, as it was.
-pub(super) fn encode(text: &str, is_utf8: bool, out: &mut Vec<u8>) {
-    if is_utf8 {
-        out.extend(text.as_bytes());
-    } else {
-        out.extend(
-            text.chars()
-                .map(|letter| u32::from(letter).to_le_bytes()[0]),
-        );
-    }
+/// Appends a text that [`decode`] has returned in another encoding than UTF-8, as it was.
+pub(super) fn narrow(text: &str, out: &mut Vec<u8>) {
+    out.extend(
+        text.chars()
+            .map(|letter| u32::from(letter).to_le_bytes()[0]),
+    );
 }
 
 /// Returns the first character and the size of an ASCII character's alphabet, without a branch. The size is 0 if it has
@@ -146,12 +142,7 @@ pub(super) fn scramble(scrambler: &mut Scrambler, text: &str, out: &mut Vec<u8>)
 }
 
 /// Appends an address that receives no mail. An empty text stays empty, because it stands for none.
-pub(crate) fn write_address(
-    scrambler: &Scrambler,
-    (value, is_utf8): (&[u8], bool),
-    out: &mut Vec<u8>,
-) {
-    let text = decode(value, is_utf8);
+pub(super) fn write_address(scrambler: &Scrambler, text: &str, out: &mut Vec<u8>) {
     if text.is_empty() {
         return;
     }

@@ -1,0 +1,66 @@
+//! Recognises texts by their shape.
+
+use regex::Regex;
+use std::sync::LazyLock;
+
+use crate::values::is_schedule;
+
+const MAX_CODE_LENGTH: usize = 80;
+const MAX_CODE_DIGITS: usize = 4;
+const MAX_NUMBERED_LENGTH: usize = 6;
+
+/// Time zones, locales with a region, media types and colours.
+static STANDARD_NAME: LazyLock<Regex> = LazyLock::new(|| {
+    let names = [
+        r"UTC|GMT|(?:Africa|America|Antarctica|Asia|Atlantic|Australia|Etc|Europe|Indian|Pacific|US)/[A-Z][A-Za-z0-9_/+-]*",
+        r"[a-z]{2}[-_](?:[A-Z]{2}|Han[st])",
+        r"(?:application|audio|font|image|multipart|text|video)/[a-z0-9.+-]+",
+        r"#[0-9A-Fa-f]{3}(?:[0-9A-Fa-f]{3})?",
+        r"true|false",
+    ];
+    Regex::new(&format!("^(?:{})$", names.join("|"))).expect("a valid pattern")
+});
+
+pub(super) fn is_standard_name(text: &str) -> bool {
+    STANDARD_NAME.is_match(text) || is_schedule(text)
+}
+
+/// Whether a text may be a constant of a program, such as `past_due`, `ADMIN` or `Shop::Order`.
+pub(super) fn is_code(text: &str) -> bool {
+    let bytes = text.as_bytes();
+    let humps = bytes
+        .windows(2)
+        .filter(|pair| pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase());
+    text.len() <= MAX_CODE_LENGTH
+        && text.starts_with(|letter: char| letter.is_ascii_alphabetic() || letter == '_')
+        && bytes
+            .iter()
+            .all(|byte| byte.is_ascii_alphanumeric() || br"_-.:/\".contains(byte))
+        && !text.contains("//")
+        && bytes.iter().filter(|byte| byte.is_ascii_digit()).count() <= MAX_CODE_DIGITS
+        && humps.count() <= text.len() / 5
+}
+
+/// Whether a text is one code or several, as in `read write`. A word such as `Anna` may be a name.
+pub(super) fn is_plain_code(text: &str) -> bool {
+    let is_name = |word: &str| {
+        word.starts_with(char::is_uppercase)
+            && word.contains(char::is_lowercase)
+            && !word.contains([':', '\\', '_', '.'])
+    };
+    text.len() <= MAX_CODE_LENGTH
+        && text
+            .split([' ', ','])
+            .all(|word| word.is_empty() || is_code(word) && !is_name(word))
+}
+
+/// Whether a word ends with a number, as logins and passwords do. Short ones such as `sha256` are codes.
+pub(super) fn is_numbered(text: &str) -> bool {
+    text.len() > MAX_NUMBERED_LENGTH && text.ends_with(|letter: char| letter.is_ascii_digit())
+}
+
+pub(super) fn is_address(text: &str) -> bool {
+    text.split_once('@')
+        .is_some_and(|(_, host)| host.contains('.') && !host.contains('@'))
+        && !text.contains([' ', '"', ',', ':', '<'])
+}
