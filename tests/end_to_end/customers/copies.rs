@@ -32,6 +32,11 @@ CREATE TABLE old_projects (closed date) INHERITS (projects);
 CREATE TABLE tasks (id int PRIMARY KEY, project_id int NOT NULL, assignee_id int REFERENCES users, author_id int NOT NULL REFERENCES users);
 CREATE TABLE orders (id int PRIMARY KEY, organization_id int NOT NULL REFERENCES organizations, supplier int REFERENCES organizations,
     CHECK (supplier IS NOT NULL));
+CREATE TABLE tickets (id int PRIMARY KEY, organization_id int NOT NULL REFERENCES organizations, \"staffNotes\" text);
+CREATE TABLE replies_20270110 (id int PRIMARY KEY, ticket_id int NOT NULL REFERENCES tickets, is_private bool, public bool, body text);
+CREATE TABLE ticket_notes (ticket_id int NOT NULL REFERENCES tickets, body text);
+CREATE TABLE versions (id int PRIMARY KEY, organization_id int NOT NULL REFERENCES organizations, object text);
+CREATE TABLE email_logs (organization_id int NOT NULL REFERENCES organizations, body text, webhook_url text);
 GRANT SELECT ON users TO zqx_reporting;
 INSERT INTO addresses VALUES (1, 'Main Street'), (2, 'zqx Street');
 INSERT INTO organizations VALUES (1, 'Acme', 'paid', 1, md5('a')::uuid, 'zqx'), (2, 'zqx Rival', 'paid', 2, md5('b')::uuid, NULL);
@@ -56,6 +61,10 @@ INSERT INTO notes VALUES (1, 1, 1, true, NULL, 'among us'), (2, 1, 4, false, 'pu
     (4, 1, NULL, false, 'staff_only', 'zqx');
 INSERT INTO attachments VALUES (1, 1, 'ours'), (3, 3, 'zqx');
 INSERT INTO project_history VALUES (1, '+', 1), (2, '+', 2);
+INSERT INTO tickets VALUES (1, 1, 'zqx'); INSERT INTO ticket_notes VALUES (1, 'zqx');
+INSERT INTO replies_20270110 VALUES (1, 1, false, true, 'hello'), (2, 1, true, NULL, 'zqx'), (3, 1, NULL, false, 'zqx');
+INSERT INTO versions VALUES (1, 1, 'name: Acme'), (2, 1, 'admin_notes: zqx');
+INSERT INTO email_logs VALUES (1, 'https://shop.example/reset?token=secret-link', 'https://chat.example/secret-hook');
 INSERT INTO orders VALUES (1, 1, 2), (2, 2, 1)";
 
 fn list_ids(shop: &ShopServer, database: &str, table: &str) -> String {
@@ -102,6 +111,8 @@ fn a_copy_has_the_customers_people_and_nothing_of_others() {
         ("widgets", "1"),
         ("notes", "1 2"),
         ("attachments", "1"),
+        ("replies_20270110", "1"),
+        ("versions WHERE object IS NOT NULL", "1"),
         ("templates", "1 2"),
         ("projects", "1 3"),
         ("tasks", "1 3"),
@@ -157,8 +168,8 @@ fn a_key_that_names_a_stranger_stops_the_copy() {
 #[test]
 fn a_secret_that_cannot_be_replaced_stops_the_copy() {
     let shop = ShopServer::new(
-        r#"CREATE TABLE shops (id int PRIMARY KEY, settings xml NOT NULL CHECK (settings IS DOCUMENT));
-        INSERT INTO shops (id, settings) VALUES (1, '<mail password="x"/>'), (2, '<mail/>')"#,
+        "CREATE TABLE shops (id int PRIMARY KEY, settings jsonpath NOT NULL);
+        INSERT INTO shops (id, settings) VALUES (1, '\"password=x\"'), (2, '$')",
     );
     shop.types("holdfast backup $SERVER/shop INTO ./c")
         .assert_ok();

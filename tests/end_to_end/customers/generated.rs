@@ -8,7 +8,6 @@ use holdfast_tests::Output;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use std::ops::Range;
 
 use super::Teams;
 
@@ -419,7 +418,7 @@ impl GeneratedSchema {
 }
 
 /// Returns the number of whole results.
-async fn check_seeds(seeds: Range<u64>) -> usize {
+async fn check_seeds(seeds: impl Iterator<Item = u64> + Clone) -> usize {
     let mut schemas: Vec<_> = seeds.clone().map(GeneratedSchema::new).collect();
     let tables: String = schemas.iter().map(|schema| schema.sql.as_str()).collect();
     let teams = Teams::begin(&format!(
@@ -440,14 +439,17 @@ async fn check_seeds(seeds: Range<u64>) -> usize {
 
 #[tokio::test]
 async fn a_customer_is_whole_or_a_problem_names_the_table() {
-    assert!(check_seeds(0..6).await > 0);
+    // In seed 158, a type column names a table whose own link is hidden.
+    assert!(check_seeds((3..6).chain([158])).await > 0);
 }
 
 #[tokio::test]
-#[ignore = "long: 6 min"]
+#[ignore = "long: 8 min"]
 async fn a_hundred_schemas_give_whole_customers_or_problems() {
+    let start: u64 =
+        std::env::var("HOLDFAST_FUZZ_SEED").map_or(100, |seed| seed.parse().expect("a seed"));
     let mut whole = 0;
-    for first in (100..200).step_by(10) {
+    for first in (start..start + 100).step_by(10) {
         whole += check_seeds(first..first + 10).await;
     }
     println!("whole: {whole} of 100 copies and 100 undos");

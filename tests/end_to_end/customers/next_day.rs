@@ -1,5 +1,6 @@
 //! A customer asks for a project long after deleting it: it has worked on, and there was a deploy.
 
+use holdfast_postgres_testing::connect;
 use holdfast_tests::assert_ends;
 
 use super::Teams;
@@ -111,19 +112,21 @@ const MEMBERS: &str = "
 CREATE ROLE app LOGIN CREATEDB; ALTER DATABASE shop OWNER TO app; GRANT ALL ON SCHEMA public TO app; SET ROLE app;
 CREATE TABLE accounts (id int PRIMARY KEY); CREATE TABLE users (id int PRIMARY KEY);
 CREATE TABLE memberships (id int PRIMARY KEY, account_id int NOT NULL REFERENCES accounts, user_id int NOT NULL REFERENCES users,
-    role text, deleted_at timestamptz);
+    role text, deleted_at timestamptz, status text);
 CREATE TABLE projects (id int PRIMARY KEY, account_id int NOT NULL REFERENCES accounts);
 CREATE TABLE project_members (id int PRIMARY KEY, project_id int NOT NULL REFERENCES projects ON DELETE CASCADE,
     user_id int NOT NULL REFERENCES users);
 CREATE TABLE member_roles (id int PRIMARY KEY, member_id int NOT NULL REFERENCES project_members ON DELETE CASCADE);
 CREATE TABLE shifts (id int PRIMARY KEY, member_id int NOT NULL REFERENCES project_members ON DELETE CASCADE);
-INSERT INTO accounts VALUES (1); INSERT INTO users SELECT generate_series(1, 5);
-INSERT INTO memberships SELECT n, 1, n FROM generate_series(1, 4) n;
+CREATE TABLE api_tokens (project_id int NOT NULL REFERENCES projects ON DELETE CASCADE, created_by int REFERENCES users);
+INSERT INTO accounts VALUES (1); INSERT INTO users SELECT generate_series(1, 6);
+INSERT INTO memberships SELECT n, 1, n FROM generate_series(1, 6) n WHERE n <> 5;
 INSERT INTO projects VALUES (1, 1), (2, 1), (3, 1);
-INSERT INTO project_members SELECT 10 * p + n, p, n FROM generate_series(1, 3) p, generate_series(1, 5) n;
+INSERT INTO project_members SELECT 10 * p + n, p, n FROM generate_series(1, 3) p, generate_series(1, 6) n;
+INSERT INTO api_tokens VALUES (1, 1), (1, 2);
 INSERT INTO member_roles SELECT id, id FROM project_members; INSERT INTO shifts VALUES (1, 32)";
 
-/// User 1 gets another role, 2 and 3 leave, 4 leaves and returns, and 5 is a guest.
+/// User 1 gets another role, 2, 3 and 6 leave, 4 leaves and returns, and 5 is a guest.
 #[tokio::test]
 async fn a_project_comes_back_without_those_who_have_left() {
     let teams = Teams::begin(MEMBERS).await;
@@ -133,6 +136,7 @@ async fn a_project_comes_back_without_those_who_have_left() {
         "UPDATE memberships SET role = 'admin' WHERE id = 1
         DELETE FROM memberships WHERE id IN (2, 4)
         UPDATE memberships SET deleted_at = now() WHERE id = 3
+        UPDATE memberships SET status = 'REMOVED' WHERE id = 6
         INSERT INTO memberships VALUES (9, 1, 4)",
     );
     let list_members = |project: u32| {
@@ -143,8 +147,9 @@ async fn a_project_comes_back_without_those_who_have_left() {
     };
 
     let undone = teams.undo(&format!("--for accounts=1 {first}"));
-    assert_ends(&undone, 0, "2 rows of public.project_members would give");
+    assert_ends(&undone, 0, "3 rows of public.project_members would give");
     assert_eq!(list_members(1), "1 4 5|3");
+    assert_eq!(teams.shop.sql("SELECT created_by FROM api_tokens"), "1");
     teams
         .undo(&format!("--for projects=2 {others}"))
         .assert_ok();
@@ -161,4 +166,75 @@ async fn a_project_comes_back_without_those_who_have_left() {
         .undo(&format!("{third} --accept rows:public.project_members"))
         .assert_ok();
     assert_eq!(list_members(3), "1 2 4 5|4");
+}
+
+const PRISMA: &str = r#"
+CREATE ROLE app LOGIN CREATEDB; ALTER DATABASE shop OWNER TO app; GRANT ALL ON SCHEMA public TO app; SET ROLE app;
+CREATE TABLE schema_migrations (version text PRIMARY KEY); CREATE TABLE accounts (id int PRIMARY KEY);
+CREATE TABLE users (id int PRIMARY KEY, password text, current_account_id int REFERENCES accounts);
+CREATE TABLE memberships (account_id int NOT NULL REFERENCES accounts, user_id int NOT NULL REFERENCES users ON DELETE CASCADE);
+CREATE TABLE api_tokens (id int PRIMARY KEY, account_id int NOT NULL REFERENCES accounts);
+CREATE TABLE projects (id int PRIMARY KEY, account_id int NOT NULL REFERENCES accounts);
+CREATE TABLE watchers (id int PRIMARY KEY, project_id int NOT NULL REFERENCES projects, user_id int NOT NULL REFERENCES users);
+CREATE TABLE account_users (id int PRIMARY KEY, account_id int NOT NULL REFERENCES accounts, user_id int NOT NULL REFERENCES users);
+CREATE TABLE project_members (project_id int NOT NULL REFERENCES projects ON DELETE CASCADE, user_id int NOT NULL REFERENCES users);
+CREATE TABLE project_shares (project_id int NOT NULL REFERENCES projects ON DELETE CASCADE, user_id int NOT NULL REFERENCES users);
+CREATE TABLE "Task" (id int PRIMARY KEY, project_id int NOT NULL REFERENCES projects ON DELETE CASCADE, author_id int REFERENCES users);
+INSERT INTO accounts VALUES (1); INSERT INTO users SELECT n, 'hash' FROM generate_series(1, 5) n;
+INSERT INTO memberships SELECT 1, n FROM generate_series(1, 4) n; INSERT INTO api_tokens VALUES (1, 1);
+INSERT INTO projects VALUES (1, 1), (2, 1), (3, 1); INSERT INTO watchers VALUES (1, 2, 2); INSERT INTO account_users VALUES (1, 1, 2);
+INSERT INTO project_members VALUES (1, 1), (1, 3); INSERT INTO project_shares VALUES (1, 1), (1, 3);
+INSERT INTO "Task" SELECT n, 1, 1 FROM generate_series(1, 20) n; INSERT INTO "Task" VALUES (21, 3, 4)"#;
+
+/// User 2 is removed, 3 and 4 close their accounts, and 5 was nobody's. A deploy and an open transaction follow.
+#[tokio::test]
+async fn an_undo_beside_ordinary_work_lets_nobody_back_in() {
+    let teams = Teams::begin(PRISMA).await;
+    let shop = &teams.shop;
+    let open = connect(&shop.server, "shop").await;
+    let beginning = open.batch_execute("BEGIN; UPDATE users SET password = 'new' WHERE id = 1");
+    beginning.await.expect("an open transaction");
+    teams.commit(
+        "DELETE FROM projects WHERE id = 1; DELETE FROM api_tokens
+        DELETE FROM watchers; DELETE FROM account_users; DELETE FROM memberships WHERE user_id = 2
+        DELETE FROM users WHERE id IN (3, 5)",
+    );
+    let listed = shop.types("holdfast changes ./c --for accounts=1");
+    assert_ends(&listed, 0, "public.projects");
+    assert!(!listed.stdout.contains("watchers"), "{listed:?}");
+    assert_ends(
+        &shop.types("holdfast changes ./c --table Task"),
+        0,
+        "public.Task",
+    );
+    assert_ends(
+        &shop.types("holdfast changes ./c --table tsak"),
+        0,
+        "no table",
+    );
+    open.batch_execute("COMMIT").await.expect("a commit");
+    teams.commit(
+        "ALTER TABLE projects ADD color text
+        INSERT INTO schema_migrations VALUES ('2')",
+    );
+
+    let options = "--for accounts=1 --since '1 day ago'";
+    let server = shop.server.dsn_as("app", "shop");
+    let plan = format!("holdfast undo ./c --to {server} {options} --exclude-table project_members");
+    assert_ends(
+        &shop.types(&plan),
+        0,
+        "1 row of public.project_shares would give",
+    );
+    teams.undo(options).assert_ok();
+    let state = r#"SELECT (SELECT count(*) FROM "Task"), (SELECT sum(id) FROM users), (SELECT sum(user_id) FROM memberships),
+        (SELECT sum(user_id) FROM project_members), (SELECT sum(user_id) FROM project_shares),
+        EXISTS (SELECT FROM api_tokens UNION SELECT FROM watchers UNION SELECT FROM account_users)"#;
+    assert_eq!(shop.sql(state), "21|7|5|1|1|f");
+
+    teams.commit(
+        "DELETE FROM projects WHERE id = 3
+        DELETE FROM users WHERE id = 4",
+    );
+    assert_ends(&teams.undo(options), 4, "1 deleted account of public.users");
 }

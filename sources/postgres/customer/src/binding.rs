@@ -214,6 +214,13 @@ impl TableBinding {
         }
     }
 
+    /// Returns the table of a deciding parent that gets a path only when a doubt about its links is settled.
+    pub fn find_doubted_parent(&mut self, row: &RowValues<'_>) -> Option<TableId> {
+        let references = self.list_references(row, false).into_iter();
+        let mut parents = references.map(|(_, key)| self.map.targets[key.target].table);
+        parents.find(|parent| self.map.lacks_path_in_doubt(*parent))
+    }
+
     /// Returns a deciding link whose type column has a value that names no table, and that value.
     pub fn find_unknown_type(&mut self, row: &RowValues<'_>) -> Option<(LinkId, String)> {
         if self.map.roles[self.table].is_always_owned {

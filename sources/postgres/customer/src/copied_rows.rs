@@ -111,7 +111,9 @@ impl CustomerRows {
                 .references
                 .iter()
                 .filter(|(link, _)| map.links[*link].decides());
-            if owner == Owner::Disputed {
+            if map.is_internal(row.table) && fate.is_none() {
+                continue;
+            } else if owner == Owner::Disputed {
                 doubts.add_dispute(&graph.list_votes_of(&row), copies);
             } else if owner == Owner::Another
                 && let Some((link, _)) = deciding
@@ -169,8 +171,9 @@ impl CustomerRows {
             options,
             counts,
         };
+        let copied = (0..map.roles.len()).filter(|table| !map.is_internal(*table));
         rows.problems
-            .extend((0..map.roles.len()).flat_map(|table| map.list_doubts(table, false)));
+            .extend(copied.flat_map(|table| map.list_doubts(table, false)));
         for (table, fate) in different {
             rows.describe_blanks(table, &fate);
         }

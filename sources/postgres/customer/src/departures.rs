@@ -1,4 +1,4 @@
-//! Finds the memberships that must not come back, because their people have left.
+//! Finds the memberships, shares and tokens that must not come back, because their people have left.
 //!
 //! Bob was a member of a project, which was deleted. Then he was removed from the organisation. Had the project still
 //! been there, the application would have removed him from it too.
@@ -23,7 +23,9 @@ struct Membership {
 
 struct ReturningRow<T> {
     name: T,
-    membership: Membership,
+    person: RowKey,
+    /// `None` for another kind of access.
+    membership: Option<Membership>,
     facts: RowFacts,
 }
 
@@ -31,6 +33,8 @@ struct ReturningRow<T> {
 pub struct Departures<T> {
     graph: OwnerGraph,
     returning: Vec<ReturningRow<T>>,
+    /// The groups that come back. Whoever was a member of one has not left it.
+    returning_groups: BTreeSet<RowKey>,
 }
 
 /// The memberships of people who have left.
@@ -56,24 +60,33 @@ impl LinkMap {
         (0..self.roles.len()).filter(|table| self.has_memberships(*table))
     }
 
-    fn has_memberships(&self, table: TableId) -> bool {
+    /// Whether [`Departures`] wants the rows of a table.
+    #[must_use]
+    pub fn bears_on_access(&self, table: TableId) -> bool {
+        self.roles[table].gives_access || self.has_groups(table)
+    }
+
+    fn has_groups(&self, table: TableId) -> bool {
+        self.is_root(table) || is_tenant_table(&self.tables.all[table].name.name)
+    }
+
+    pub(crate) fn has_memberships(&self, table: TableId) -> bool {
         !self.is_root(table) && self.list_links(table).any(|(_, link)| link.is_membership)
     }
 }
 
 impl TableBinding {
     fn read_membership(&mut self, row: &RowValues<'_>) -> Option<Membership> {
-        if !self.map.has_memberships(self.table) || self.is_marked_deleted(row) {
+        if !self.map.has_memberships(self.table) || self.is_marked_ended(row) {
             return None;
         }
         let mut person = None;
         let mut groups = Vec::new();
         for (link, key) in self.list_references(row, true) {
             let map = &self.map;
-            let parent = map.targets[key.target].table;
             if map.links[link].is_membership {
                 person = Some(key);
-            } else if map.is_root(parent) || is_tenant_table(&map.tables.all[parent].name.name) {
+            } else if map.has_groups(map.targets[key.target].table) {
                 groups.push(key);
             }
         }
@@ -82,6 +95,26 @@ impl TableBinding {
             table: self.table,
             groups,
         })
+    }
+
+    /// Returns the person whom a row lets in. Another may have made the row, and a token that names only its maker
+    /// is theirs.
+    pub(crate) fn read_holder(&mut self, row: &RowValues<'_>) -> Option<RowKey> {
+        if !self.map.roles[self.table].gives_access || self.is_marked_ended(row) {
+            return None;
+        }
+        let references = self.list_references(row, true);
+        let map = &self.map;
+        let people = references
+            .into_iter()
+            .filter(|(_, key)| map.roles[map.targets[key.target].table].kind == TableKind::People);
+        let holder = people
+            .max_by_key(|(link, _)| (map.links[*link].is_membership, map.links[*link].is_personal));
+        let (link, key) = holder?;
+        (map.links[link].is_membership
+            || map.links[link].is_personal
+            || map.has_credentials(self.table))
+        .then_some(key)
     }
 }
 
@@ -105,10 +138,11 @@ impl<T: Copy + Ord> Departures<T> {
         Self {
             graph,
             returning: Vec::new(),
+            returning_groups: BTreeSet::new(),
         }
     }
 
-    /// Whether no membership would come back.
+    /// Whether no access would come back.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.returning.is_empty()
@@ -125,13 +159,24 @@ impl<T: Copy + Ord> Departures<T> {
         before: &RowValues<'_>,
         after: Option<&RowValues<'_>>,
     ) -> Result<(), Fault> {
-        if let Some(membership) = binding.read_membership(before)
-            && after.and_then(|row| binding.read_membership(row)).as_ref() != Some(&membership)
-        {
+        let is_gone = after.is_none_or(|row| binding.is_marked_ended(row));
+        if is_gone && binding.map.has_groups(binding.table) {
+            self.returning_groups.extend(binding.list_keys(before));
+        }
+        let Some(person) = binding.read_holder(before) else {
+            return Ok(());
+        };
+        let membership = binding.read_membership(before);
+        let is_there = after.is_some_and(|row| {
+            binding.read_holder(row).as_ref() == Some(&person)
+                && binding.read_membership(row) == membership
+        });
+        if !is_there {
             let facts = self.graph.read_facts(binding, before, None)?;
             self.graph.add_facts(facts.clone(), 1)?;
             self.returning.push(ReturningRow {
                 name,
+                person,
                 membership,
                 facts,
             });
@@ -158,8 +203,17 @@ impl<T: Copy + Ord> Departures<T> {
             parts.any(|parts| !parts.is_empty())
         };
         ended.retain(|membership| !lasting.contains(membership) && is_readable(membership.table));
-        for row in &self.returning {
-            ended.remove(&row.membership);
+        ended.retain(|own| {
+            !own.groups
+                .iter()
+                .any(|group| self.returning_groups.contains(group))
+        });
+        for membership in self
+            .returning
+            .iter()
+            .filter_map(|row| row.membership.as_ref())
+        {
+            ended.remove(membership);
         }
         let mut groups_left: BTreeMap<RowKey, Vec<Vec<RowKey>>> = BTreeMap::new();
         for Membership { person, groups, .. } in ended {
@@ -179,7 +233,7 @@ impl<T: Copy + Ord> Departures<T> {
             grants: Vec::new(),
         };
         for row in &self.returning {
-            let Some(left) = groups_left.get(&row.membership.person) else {
+            let Some(left) = groups_left.get(&row.person) else {
                 continue;
             };
             let above = list_ancestors(&graph, &by_key, &row.facts);
@@ -203,10 +257,7 @@ impl<T: Copy + Ord> Departures<T> {
         states: &[StoredState<'_>],
     ) -> Result<BTreeSet<Membership>, Fault> {
         let map = &self.graph.map;
-        let people = self
-            .returning
-            .iter()
-            .map(|row| row.membership.person.clone());
+        let people = self.returning.iter().map(|row| row.person.clone());
         let mut search = MembershipSearch {
             people: people.collect(),
             found: BTreeSet::new(),

@@ -48,6 +48,8 @@ pub struct LinkDoubts {
     subtrees: BTreeMap<LinkId, u64>,
     /// The other deleted rows that are not the customer's and refer to its rows, by their link.
     neighbours: BTreeMap<LinkId, u64>,
+    /// The tables without a path that would say whose some rows are.
+    doubted_parents: BTreeSet<TableId>,
 }
 
 /// Writes an option as a shell takes it.
@@ -136,6 +138,30 @@ impl LinkDoubts {
         }
     }
 
+    /// Remembers why a row that a graph has judged as nobody's may be the customer's.
+    pub fn note_ownerless(&mut self, binding: &mut TableBinding, row: &RowValues<'_>) {
+        self.note_unknown_type(binding, row);
+        self.doubted_parents
+            .extend(binding.find_doubted_parent(row));
+    }
+
+    /// Like [`Self::note_ownerless`], for the parents of such rows.
+    pub fn note_ownerless_parents(&mut self, graph: &OwnerGraph) {
+        let map = &graph.map;
+        for row in graph
+            .rows
+            .keys()
+            .filter(|row| graph.judge_facts(row) == Owner::Nobody)
+        {
+            let parents = row
+                .references
+                .iter()
+                .map(|(_, key)| map.targets[graph.key(*key).target].table);
+            self.doubted_parents
+                .extend(parents.filter(|parent| map.lacks_path_in_doubt(*parent)));
+        }
+    }
+
     /// Describes the disputed rows. `outcome` says what happens to them.
     #[must_use]
     pub fn describe_disputes(&self, map: &LinkMap, outcome: &str) -> Vec<LinkProblem> {
@@ -170,6 +196,11 @@ impl LinkDoubts {
     #[must_use]
     pub fn describe_unfollowed(&self, map: &LinkMap) -> Vec<LinkProblem> {
         let mut problems = map.describe_unfollowed_keys();
+        problems.extend(
+            self.doubted_parents
+                .iter()
+                .filter_map(|table| map.find_forgotten_path(*table)),
+        );
         for (link, rows) in &self.subtrees {
             let link = &map.links[*link];
             let what = format!(

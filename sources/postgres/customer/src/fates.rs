@@ -505,7 +505,7 @@ impl<'a> Judge<'a> {
                 Holder::CommonMember | Holder::Stranger => false,
             };
             let fate = RowFate {
-                has_own_secrets,
+                has_own_secrets: has_own_secrets && !row.quotes_staff_note,
                 names_stranger,
                 hidden_secrets: row.hidden_secrets.clone(),
                 cuts,

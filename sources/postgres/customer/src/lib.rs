@@ -54,7 +54,7 @@ pub use departures::{DepartedRows, Departures};
 pub use descriptions::{LinkDoubts, LinkProblem};
 pub use link_map::{LinkMap, TableId};
 pub use losses::{LossSearch, Losses};
-pub use missing_parents::MissingParents;
+pub use missing_parents::{MissingParent, MissingParents};
 pub use owners::{Owner, OwnerGraph};
 pub use parent_search::StoredState;
 pub use survey::LinkSurvey;

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::key_form::{KeyBytes, KeyForm};
 use crate::tables::{LinkedTables, TableScope};
+use crate::vocabulary::Mark;
 
 /// The index of a table in a [`LinkMap`].
 pub type TableId = usize;
@@ -144,7 +145,15 @@ pub(crate) struct TableRole {
     /// The columns in which the operator's staff writes about a customer, such as `accounts.admin_notes`.
     pub(crate) staff_notes: Vec<usize>,
     /// The columns that may say that a note is internal.
-    pub(crate) internal_marks: Vec<usize>,
+    pub(crate) internal_marks: Vec<(usize, Mark)>,
+    /// Whether it has support tickets, or parts of them.
+    pub(crate) is_of_helpdesk: bool,
+    /// Whether every row is an internal note.
+    pub(crate) is_marked_internal: bool,
+    /// The columns that may say that a membership has ended.
+    pub(crate) ending_marks: Vec<(usize, Mark)>,
+    /// Whether its rows let somebody in, or let them do something.
+    pub(crate) gives_access: bool,
     /// The columns that may say that a row is deleted.
     pub(crate) deletion_marks: Vec<usize>,
 }
@@ -347,7 +356,8 @@ impl LinkMap {
     }
 
     /// Whether a table is the root, or inherits from it.
-    pub(crate) fn is_root(&self, table: TableId) -> bool {
+    #[must_use]
+    pub fn is_root(&self, table: TableId) -> bool {
         self.tables
             .list_lineage(table)
             .any(|own| own == self.root_table())
@@ -412,6 +422,10 @@ impl LinkMap {
     #[must_use]
     pub fn has_path(&self, table: TableId) -> bool {
         self.roles[table].has_path
+    }
+
+    pub(crate) fn lacks_path_in_doubt(&self, table: TableId) -> bool {
+        self.roles[table].may_have_path && !self.has_path(table)
     }
 
     /// Whether a table is known to have no rows of customers, and not only without a path.

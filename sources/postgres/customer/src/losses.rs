@@ -53,6 +53,34 @@ pub struct Losses {
     pub commits: BTreeSet<u64>,
     /// The other transactions that deleted rows.
     pub edits: BTreeSet<u64>,
+    /// The rows that stay deleted although their transaction is undone, as a revoked token does.
+    ended: BTreeSet<RowIdentity>,
+    /// The keys of the rows of the deletions.
+    lost_keys: BTreeSet<RowKey>,
+}
+
+/// Tells the rows of a table apart, also if that has no key.
+type RowIdentity = (TableId, Vec<RowKey>, Vec<(LinkId, RowKey)>);
+
+impl Losses {
+    /// Whether a deleted row stays deleted although its transaction is undone.
+    pub fn has_ended(&self, binding: &mut TableBinding, row: &RowValues<'_>) -> bool {
+        let table = binding.table;
+        // The log does not show which rows of such a table went, so they come back only with a parent.
+        let is_unlogged =
+            binding.map.roles[table].gives_access && binding.map.tables.all[table].key.is_empty();
+        if !is_unlogged && self.ended.is_empty() {
+            return false;
+        }
+        let references = binding.list_references(row, true).into_vec();
+        is_unlogged
+            && !references
+                .iter()
+                .any(|(_, key)| self.lost_keys.contains(key))
+            || self
+                .ended
+                .contains(&(table, binding.list_keys(row), references))
+    }
 }
 
 impl LossSearch {
@@ -147,20 +175,51 @@ impl LossSearch {
         let find_time = |commit: &u64| times.get(commit).copied().unwrap_or_default();
         self.deleted.sort_by_key(|row| row.commit);
         let mut losses = Losses::default();
-        let mut lost_keys = BTreeSet::new();
         let mut undone = BTreeSet::new();
+        let mut ended = Vec::new();
+        // An undo ends a click too.
+        let deleted_keys = self
+            .deleted
+            .iter()
+            .flat_map(|row| row.keys.iter().map(|key| (row.commit, key)));
+        let returns: BTreeSet<u64> = deleted_keys
+            .filter_map(|(commit, key)| {
+                self.returned
+                    .get(key)
+                    .copied()
+                    .filter(|back| *back > commit)
+            })
+            .collect();
         for click in self.deleted.chunk_by(|earlier, later| {
             find_time(&later.commit).since(find_time(&earlier.commit)) <= CLICK_PAUSE
+                && returns.range(earlier.commit..later.commit).next().is_none()
         }) {
             let mut by_table: BTreeMap<TableId, Vec<Vec<&DeletedRow>>> = BTreeMap::new();
-            for tree in self.split_trees(click) {
-                if self.is_edit(&tree) {
+            let trees = self.split_trees(click);
+            let leavers = trees.iter().filter_map(|tree| {
+                let mut references = tree[0].references.iter();
+                let (_, person) =
+                    references.find(|(link, _)| self.map.links[*link].is_membership)?;
+                (!self.map.is_root(tree[0].table)).then_some((tree[0].commit, person))
+            });
+            let leavers: BTreeSet<_> = leavers.collect();
+            for tree in trees {
+                // An application cleans up after a member, as by ending what they watch.
+                let mut references = tree[0].references.iter();
+                let is_of_leaver =
+                    references.any(|(_, key)| leavers.contains(&(tree[0].commit, key)));
+                if is_of_leaver || self.is_ending(&tree) {
+                    losses.edits.extend(tree.iter().map(|row| row.commit));
+                    ended.extend(tree);
+                } else if self.is_replaced(&tree) {
                     losses.edits.extend(tree.iter().map(|row| row.commit));
                 } else if self.is_back(&tree) {
                     undone.extend(tree.iter().map(|row| row.commit));
                 } else {
                     losses.commits.extend(tree.iter().map(|row| row.commit));
-                    lost_keys.extend(tree.iter().flat_map(|row| &row.keys));
+                    losses
+                        .lost_keys
+                        .extend(tree.iter().flat_map(|row| row.keys.clone()));
                     by_table.entry(tree[0].table).or_default().push(tree);
                 }
             }
@@ -181,13 +240,16 @@ impl LossSearch {
         let detached = self
             .detached
             .iter()
-            .filter(|(_, key)| lost_keys.contains(key));
+            .filter(|(_, key)| losses.lost_keys.contains(key));
         losses.commits.extend(detached.map(|(commit, _)| commit));
         // A repeated undo then finds that it has nothing to do.
         if losses.commits.is_empty() {
             losses.commits = undone;
         }
         losses.edits = &losses.edits - &losses.commits;
+        ended.retain(|row| losses.commits.contains(&row.commit));
+        let identify = |row: &DeletedRow| (row.table, row.keys.clone(), row.references.clone());
+        losses.ended = ended.into_iter().map(identify).collect();
         losses
     }
 
@@ -244,20 +306,28 @@ impl LossSearch {
         !tree[0].keys.is_empty() && tree.iter().all(has_returned)
     }
 
-    /// Whether some rows let somebody in, were used up, or have made room for others.
-    fn is_edit(&self, tree: &[&DeletedRow]) -> bool {
+    /// Whether some rows let somebody in, or were used up.
+    fn is_ending(&self, tree: &[&DeletedRow]) -> bool {
         let map = &self.map;
+        let table = tree[0].table;
+        // The `people` of an address book have no access.
+        let has_access = |row: &&DeletedRow| {
+            let role = &map.roles[row.table];
+            role.gives_access || !role.secrets.is_empty()
+        };
+        let is_account = map.has_logins(table) && tree.iter().any(has_access);
+        !map.is_root(table)
+            && (is_account
+                || map.has_credentials(table)
+                || is_queue_table(&map.tables.all[table].name.name))
+    }
+
+    /// Whether a row has made room for another.
+    fn is_replaced(&self, tree: &[&DeletedRow]) -> bool {
         let DeletedRow { commit, table, .. } = *tree[0];
-        let mut inserted = self
-            .inserted
-            .range((commit, 0)..=(commit, TableId::MAX))
-            .map(|(_, table)| *table);
-        let is_replaced = |other: TableId| other == table || !map.has_records(other);
-        map.has_credentials(table)
-            || is_queue_table(&map.tables.all[table].name.name)
-            || tree.len() == 1
-                && (inserted.any(is_replaced)
-                    || map.list_links(table).any(|(_, link)| link.is_membership))
+        let mut inserted = self.inserted.range((commit, 0)..=(commit, TableId::MAX));
+        tree.len() == 1
+            && inserted.any(|(_, other)| *other == table || !self.map.has_records(*other))
     }
 
     fn describe(

@@ -10,6 +10,8 @@ use crate::link_map::RowKey;
 #[derive(Debug)]
 pub struct MissingParents<T> {
     needed: BTreeSet<RowKey>,
+    /// The people whose memberships come back.
+    members: BTreeSet<RowKey>,
     /// The indexes in `deleted` of the rows with each key.
     by_key: BTreeMap<RowKey, Vec<usize>>,
     /// The same for the rows that refer to each key.
@@ -22,12 +24,21 @@ struct DeletedRow<T> {
     name: T,
     keys: Vec<RowKey>,
     parents: Vec<RowKey>,
+    has_login: bool,
+}
+
+/// A deleted row that must come back.
+pub struct MissingParent<T> {
+    pub name: T,
+    /// Whether it is an account that can log in, and that does not come back as a member.
+    pub is_closed_account: bool,
 }
 
 impl<T> Default for MissingParents<T> {
     fn default() -> Self {
         Self {
             needed: BTreeSet::new(),
+            members: BTreeSet::new(),
             by_key: BTreeMap::new(),
             by_parent: BTreeMap::new(),
             deleted: Vec::new(),
@@ -49,6 +60,9 @@ impl<T> MissingParents<T> {
     /// Adds a row that comes back.
     pub fn add_child(&mut self, binding: &mut TableBinding, row: &RowValues<'_>) {
         self.needed.extend(list_parents(binding, row));
+        let references = binding.list_references(row, true).into_iter();
+        let members = references.filter(|(link, _)| binding.map.links[*link].is_membership);
+        self.members.extend(members.map(|(_, person)| person));
     }
 
     /// Adds a deleted row that is no customer's.
@@ -73,12 +87,13 @@ impl<T> MissingParents<T> {
             name,
             keys,
             parents,
+            has_login: binding.map.has_logins(binding.table),
         }));
     }
 
     /// Returns the deleted rows that must come back.
     #[must_use]
-    pub fn finish(mut self) -> Vec<T> {
+    pub fn finish(mut self) -> Vec<MissingParent<T>> {
         let mut names = Vec::new();
         let needed = self.needed.iter();
         let mut pending: Vec<usize> = needed
@@ -87,7 +102,11 @@ impl<T> MissingParents<T> {
             .collect();
         while let Some(place) = pending.pop() {
             if let Some(row) = self.deleted[place].take() {
-                names.push(row.name);
+                let is_member = row.keys.iter().any(|key| self.members.contains(key));
+                names.push(MissingParent {
+                    name: row.name,
+                    is_closed_account: row.has_login && !is_member,
+                });
                 pending.extend(
                     row.parents
                         .iter()

@@ -64,9 +64,10 @@ pub(crate) struct RowFacts {
     pub(crate) is_named: bool,
     pub(crate) keys: Box<[KeyId]>,
     pub(crate) references: Box<[(LinkId, KeyId)]>,
-    /// These two are only read for a graph with all links.
+    /// These three are only read for a graph with all links.
     pub(crate) hidden_secrets: Box<[usize]>,
     pub(crate) is_marked_internal: bool,
+    pub(crate) quotes_staff_note: bool,
 }
 
 #[derive(Debug)]
@@ -230,6 +231,7 @@ impl OwnerGraph {
                 Box::default()
             },
             is_marked_internal: self.has_all_links && binding.is_marked_internal(row),
+            quotes_staff_note: self.has_all_links && binding.has_quoted_staff_note(row),
         }
     }
 

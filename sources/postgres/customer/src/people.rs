@@ -99,6 +99,13 @@ impl LinkMap {
                 .map(|(column, _)| column)
                 .collect()
         };
+        let list_marks = |find: &dyn Fn(&str) -> Option<words::Mark>| {
+            let names = own.list_column_names().enumerate();
+            names
+                .filter_map(|(column, name)| Some((column, find(name)?)))
+                .collect()
+        };
+        let name = &own.name.name;
         // The `internal_notes` of an order or a project are the customer's own.
         let has_tenants = self
             .roles
@@ -106,14 +113,34 @@ impl LinkMap {
             .any(|role| role.kind == TableKind::Tenants);
         let is_known_to_staff = self.roles[table].kind == TableKind::Tenants
             || self.has_logins(table)
-            || self.is_root(table) && !has_tenants;
+            || self.is_root(table) && !has_tenants
+            || words::is_helpdesk_table(name);
+        let parents = self
+            .list_links(table)
+            .filter_map(|(_, link)| self.find_parent(link));
+        let is_of_helpdesk = (parents.chain([table]))
+            .any(|own| words::is_helpdesk_table(&self.tables.all[own].name.name));
+        let has_notes = !self.has_logins(table) && words::is_note_table(name);
+        let gives_access = !self.is_root(table)
+            && (self.has_memberships(table)
+                || self.has_credentials(table)
+                || words::is_access_table(name));
         let role = &mut self.roles[table];
+        role.gives_access = gives_access;
+        role.is_of_helpdesk = is_of_helpdesk;
         role.deletion_marks = list_columns(words::is_deletion_mark);
-        if own.scope != TableScope::Whole && is_known_to_staff {
-            role.staff_notes = list_columns(words::is_staff_note_column);
-        } else if own.scope != TableScope::Whole && words::is_note_table(&own.name.name) {
-            role.internal_marks = list_columns(words::is_audience_column);
+        role.ending_marks = list_marks(&words::find_ending_mark);
+        if own.scope == TableScope::Whole {
+            return;
         }
+        if is_known_to_staff {
+            role.staff_notes = list_columns(words::is_staff_note_column);
+        }
+        if has_notes {
+            role.internal_marks =
+                list_marks(&|column| words::find_audience_mark(column, is_of_helpdesk));
+        }
+        role.is_marked_internal = words::has_only_internal_notes(name);
     }
 
     /// Whether a parent has at most one such row.

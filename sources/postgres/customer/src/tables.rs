@@ -1,9 +1,8 @@
 //! The tables of a database as links see them: a partitioned table is one, with the rows of all its partitions.
 
-use holdfast_postgres_log::summary::is_orm_table;
 use holdfast_postgres_mask::MaskedTables;
 use holdfast_postgres_schema::{Archive, Clause, Entry, Kind};
-use holdfast_postgres_server::layout::{Handling, Layout, Oid, WholeReason};
+use holdfast_postgres_server::layout::{Layout, Oid};
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_types::customer::TypedName;
 use holdfast_types::{Fault, printable};
@@ -313,9 +312,7 @@ fn describe_table(
         allows_null: definitions.allows_null(&name, &column.name),
     });
     let columns = columns.collect();
-    let is_whole = is_orm_table(&name.to_string())
-        || [CONTENT_TYPES, "auth_permission"].contains(&name.name.as_str())
-        || layout.handling == Handling::Whole(WholeReason::ExtensionConfiguration);
+    let is_whole = definitions.is_of_tool(&name);
     let mut table = LinkedTable {
         is_partitioned: name != layout.qualified_name(),
         name,

@@ -1,15 +1,15 @@
-//! Knows what applications call their people, their secrets and their logs.
+//! Knows what applications call their tenants, their members and their logs.
 //!
 //! A name never says whose a row is. It only says which kind of table or column has the values that do.
 
-use crate::names::{split_words, strip_endings};
+use holdfast_postgres_mask::words::{contains, ends_with, has, split_words};
+pub(crate) use holdfast_postgres_mask::words::{
+    is_credential_table, is_credential_value, is_login_column, is_password_column, is_people_table,
+    is_personal_column, is_secret_column,
+};
 
-const PEOPLE: &str = "admin administrator people person principal user";
-/// Columns by which a person logs in.
-const LOGINS: &str = "email emailaddress login mail username";
-/// Other columns that identify a person.
-const PERSONAL: &str = "birthday displayname familyname firstname fullname givenname ip ipaddress lastname mobile \
-    nickname phone phonenumber surname";
+use crate::names::strip_endings;
+
 /// Tables that customers are organised in.
 const TENANTS: &str = "account client company customer group org organisation organiser organization organizer \
     project site team tenant workspace";
@@ -39,6 +39,13 @@ const ERRANDS: &str = "email job mail message notification reminder";
 const OPERATORS: &str = "admin backoffice";
 /// Those for whom a note is, if it is not for the customer.
 const STAFF: &str = "admin backoffice internal staff support";
+/// The words of tables in which customers talk with the operator's staff.
+const HELPDESKS: &str = "helpdesk support ticket";
+/// The last words of tables whose rows let one person see or do something.
+const ACCESSES: &str = "access acl collaborator grant permission role share";
+/// What has become of a membership that lets nobody in.
+const ENDINGS: &str =
+    "banned blocked deactivated deleted disabled ended inactive left removed revoked suspended";
 /// The words of tables that let the operator's staff in.
 const VISITS: &str = "impersonation support sudo";
 /// Columns that may have any settings, or a whole row.
@@ -50,70 +57,45 @@ const PRIVATE: &str = "attachment blob cart charge email export feedback file im
 /// Tables whose rows without a parent are for everybody.
 const CATALOGS: &str =
     "category definition label plan preset role setting status tag template theme type";
-/// Tables whose rows let somebody in.
-const CREDENTIALS: &str = "apikey authenticator credential mfa otp passkey password secret token totp totpdevice \
-    twofactor webauthn";
-/// The columns that have the secret in such a table.
-const CREDENTIAL_VALUES: &str = "code codes data digest hash id key payload sid value";
-const SECRETS: &str =
-    "apikey credential dsn jwt otp passcode passphrase passwd password pwd salt secret token totp";
-const SECRET_KEYS: &str =
-    "access activation api auth encryption hashed license mfa ping private reset session signing";
-const SECRET_CODES: &str = "access activation auth authorization backup confirmation invitation invite login \
-    recovery reset verification";
-/// Other whole names of secrets.
-const SECRET_NAMES: &str =
-    "authorization connectionstring databaseurl dbpass pass pin slackwebhookurl smtppass";
-/// The last words of columns that only describe a secret.
-const DESCRIPTIONS: &str = "address algorithm at count endpoint expires expiry format id kind label length limit \
-    method name policy scope status symbol type uri url usage";
-
-/// Whether a list has a word, or its singular.
-fn has(list: &str, word: &str) -> bool {
-    let is_plural_of = |noun: &str| match word.strip_suffix("ies") {
-        Some(stem) => noun.strip_suffix('y') == Some(stem),
-        None => matches!(word.strip_prefix(noun), Some("s" | "es")),
-    };
-    list.split(' ')
-        .any(|noun| noun == word || is_plural_of(noun))
-}
-
-fn ends_with(name: &str, list: &str) -> bool {
-    split_words(name).last().is_some_and(|word| has(list, word))
-}
-
-/// Whether a name has a word of a list, which may be written as two, as `api_keys` is.
-fn contains(name: &str, list: &str) -> bool {
-    let words = split_words(name);
-    words.iter().any(|word| has(list, word))
-        || words.windows(2).any(|pair| has(list, &pair.concat()))
-}
-
-pub(crate) fn is_people_table(table: &str) -> bool {
-    ends_with(table, PEOPLE) || table.ends_with("user")
-}
-
-pub(crate) fn is_login_column(column: &str) -> bool {
-    has(LOGINS, &split_words(column).concat())
-        || split_words(column)
-            .last()
-            .is_some_and(|word| word == "email")
-}
-
-pub(crate) fn is_personal_column(column: &str) -> bool {
-    is_login_column(column) || has(PERSONAL, &split_words(column).concat())
-}
-
-pub(crate) fn is_password_column(column: &str) -> bool {
-    contains(column, "passwd password pwd") && is_secret_column(column)
-}
-
 pub(crate) fn is_tenant_table(table: &str) -> bool {
     ends_with(table, TENANTS)
 }
 
 pub(crate) fn is_membership_table(table: &str) -> bool {
     ends_with(table, MEMBERSHIPS) || table.ends_with("membership")
+}
+
+/// Django writes a model's name as one word.
+pub(crate) fn is_access_table(table: &str) -> bool {
+    ends_with(table, ACCESSES)
+        || ACCESSES
+            .split(' ')
+            .any(|word| word.len() > 4 && table.ends_with(word))
+}
+
+pub(crate) fn is_ending(status: &str) -> bool {
+    has(ENDINGS, &status.to_lowercase())
+}
+
+/// How a column can say something about its row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mark {
+    /// By being true, or by having a time.
+    Set,
+    False,
+    /// By a text for which a test holds.
+    Text,
+}
+
+/// Says how a column can tell that a membership has ended.
+pub(crate) fn find_ending_mark(column: &str) -> Option<Mark> {
+    let words = split_words(column);
+    let mut words = words.iter().filter(|word| !has("at date is on", word));
+    match [words.next(), words.next()] {
+        [Some(word), None] if is_ending(word) => Some(Mark::Set),
+        [Some(word), None] if has("active enabled", word) => Some(Mark::False),
+        _ => ends_with(column, "state status").then_some(Mark::Text),
+    }
 }
 
 pub(crate) fn is_grant_table(table: &str) -> bool {
@@ -172,6 +154,17 @@ pub(crate) fn is_staff_note_column(column: &str) -> bool {
     contains(column, STAFF) && ends_with(column, "comment memo note remark")
 }
 
+pub(crate) fn is_helpdesk_table(table: &str) -> bool {
+    contains(table, HELPDESKS)
+}
+
+/// Whether all rows of a table are internal notes, such as `internal_notes` or `ticket_notes`.
+pub(crate) fn has_only_internal_notes(table: &str) -> bool {
+    ends_with(table, "note") && is_helpdesk_table(table)
+        || ends_with(table, "comment note") && contains(table, "internal")
+        || table.ends_with("internalnote")
+}
+
 /// Whether a table has notes or messages, of which some may be internal.
 pub(crate) fn is_note_table(table: &str) -> bool {
     is_content_table(table) || is_log_table(table) || ends_with(table, "message")
@@ -188,8 +181,30 @@ pub(crate) fn is_internal_audience(text: &str) -> bool {
     }
 }
 
-pub(crate) fn is_audience_column(column: &str) -> bool {
-    is_internal_audience(column) || ends_with(column, "audience kind scope type visibility")
+/// In a helpdesk, a private reply is for the staff too.
+pub(crate) fn is_private_audience(text: &str) -> bool {
+    is_internal_audience(text) || find_stem(text) == "private"
+}
+
+fn find_stem(mark: &str) -> String {
+    let words = split_words(mark).into_iter();
+    words.filter(|word| !has("comment is note", word)).collect()
+}
+
+/// Says how a column can tell that a note is not for everybody.
+pub(crate) fn find_audience_mark(column: &str, is_of_helpdesk: bool) -> Option<Mark> {
+    if is_internal_audience(column) || is_of_helpdesk && is_private_audience(column) {
+        Some(Mark::Set)
+    } else if is_of_helpdesk
+        && has(
+            "customervisible public visibletocustomer",
+            &find_stem(column),
+        )
+    {
+        Some(Mark::False)
+    } else {
+        ends_with(column, "audience kind scope type visibility").then_some(Mark::Text)
+    }
 }
 
 /// Whether a column of a log tells where somebody was.
@@ -209,46 +224,11 @@ pub(crate) fn is_catalog_table(table: &str) -> bool {
     ends_with(table, CATALOGS)
 }
 
-/// Whether a table has tokens, second factors or sessions. The sessions of a conference do not expire.
-pub(crate) fn is_credential_table<'a>(
-    table: &str,
-    mut columns: impl Iterator<Item = &'a str>,
-) -> bool {
-    let is_of_login = |column: &str| {
-        contains(
-            column,
-            "expire expiry ipaddress lastactivity sessionid useragent",
-        )
-    };
-    contains(table, CREDENTIALS)
-        || table.ends_with("token")
-        || has_secret_word(table)
-        || ends_with(table, "session") && columns.any(is_of_login)
-}
-
-/// Whether a column of a table of credentials has the credential itself.
-pub(crate) fn is_credential_value(column: &str) -> bool {
-    has(CREDENTIAL_VALUES, column) || ends_with(column, "data key") || column == "session_id"
-}
-
-pub(crate) fn is_secret_column(column: &str) -> bool {
-    let whole = split_words(column).concat();
-    SECRET_NAMES.split(' ').any(|name| name == whole) || has_secret_word(column)
-}
-
-fn has_secret_word(name: &str) -> bool {
-    let words = split_words(name);
-    let is_pair = |pair: &[String]| {
-        has("key", &pair[1]) && has(SECRET_KEYS, &pair[0])
-            || has("code", &pair[1]) && has(SECRET_CODES, &pair[0])
-    };
-    !ends_with(name, DESCRIPTIONS)
-        && (words.iter().any(|word| has(SECRETS, word)) || words.windows(2).any(is_pair))
-}
-
 /// Whether a column may have secrets in some rows. A translation only speaks of passwords.
 pub(crate) fn is_container_column(table: &str, column: &str) -> bool {
-    ends_with(column, CONTAINERS) && !contains(table, "i18n locale translation")
+    let is_sent_mail =
+        contains(table, "email mail") && is_record_table(table) && contains(column, "body");
+    ends_with(column, CONTAINERS) && !contains(table, "i18n locale translation") || is_sent_mail
 }
 
 /// Whether a column has the value of a setting, which another column names.
@@ -261,16 +241,20 @@ pub(crate) fn is_label_column(column: &str) -> bool {
     ends_with(column, "key name var")
 }
 
-/// Whether JSON, YAML or a list of settings has a secret, or a URL has a password.
-pub(crate) fn has_secret_entry(text: &str) -> bool {
+/// Lists what may be the names in JSON, YAML or a list of settings.
+pub(crate) fn list_entry_names(text: &str) -> impl Iterator<Item = &str> {
     let is_in_name = |own: char| own.is_ascii_alphanumeric() || matches!(own, '_' | '-');
-    let has_secret_name = |before: &str| {
-        let before = before.trim_end_matches([':', '=', '"', '\\', ' ']);
-        before
-            .rsplit(|own| !is_in_name(own))
-            .next()
-            .is_some_and(is_secret_column)
-    };
+    let entries = text.split_inclusive([':', '=']);
+    entries.filter_map(move |entry| {
+        let before = entry
+            .strip_suffix([':', '='])?
+            .trim_end_matches(['"', '\\', ' ']);
+        before.rsplit(|own| !is_in_name(own)).next()
+    })
+}
+
+/// Whether an entry has a secret, or a URL has a password.
+pub(crate) fn has_secret_entry(text: &str) -> bool {
     let has_password = |address: &str| {
         let authority = address
             .split(['/', '"', ' ', '\n'])
@@ -280,9 +264,7 @@ pub(crate) fn has_secret_entry(text: &str) -> bool {
             .split_once('@')
             .is_some_and(|(login, _)| login.contains(':'))
     };
-    let mut entries = text.split_inclusive([':', '=']);
-    entries.any(|before| before.ends_with([':', '=']) && has_secret_name(before))
-        || text.split("://").skip(1).any(has_password)
+    list_entry_names(text).any(is_secret_column) || text.split("://").skip(1).any(has_password)
 }
 
 /// Whether a column marks its row as deleted.
@@ -317,33 +299,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_is_told_from_what_describes_it() {
-        for column in [
-            "password_digest",
-            "encrypted_password",
-            "reset_password_token",
-            "twoFactorSecret",
-            "backupCodes",
-            "hashedKey",
-            "api_key_readonly",
-            "otp_secret",
-            "remember_token",
-        ] {
-            assert!(is_secret_column(column), "{column}");
-        }
-        for column in [
-            "token_type",
-            "password_changed_at",
-            "api_key_id",
-            "country_code",
-            "key",
-            "secretary",
-        ] {
-            assert!(!is_secret_column(column), "{column}");
-        }
-    }
-
-    #[test]
     fn a_secret_is_found_inside_a_value() {
         for text in [
             r#"{"a": {"secret_key": "x"}}"#,
@@ -370,13 +325,5 @@ mod tests {
         for text in ["is_staff", "support", "internal_id", "public", ""] {
             assert!(!is_internal_audience(text), "{text}");
         }
-    }
-
-    #[test]
-    fn only_the_sessions_of_logins_are_credentials() {
-        let is_credential = |table, columns: &str| is_credential_table(table, columns.split(' '));
-        assert!(is_credential("django_session", "session_key expire_date"));
-        assert!(is_credential("ApiKey", "label") && is_credential("otp_totp_totpdevice", "key"));
-        assert!(!is_credential("sessions", "title starts_at"));
     }
 }

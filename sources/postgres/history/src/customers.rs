@@ -35,7 +35,7 @@ pub struct CommitOwners {
     /// The named keys that no row had in that time.
     pub missing_keys: Vec<String>,
     pub losses: Losses,
-    /// The commits that changed a row whose type column names no known table.
+    /// The commits that changed a row whose type column names no known table, or one whose own links are in doubt.
     pub untyped: BTreeSet<u64>,
     /// The printed names of the tables in `unread`.
     pub unread_tables: BTreeSet<String>,
@@ -201,9 +201,11 @@ impl<'a> JoinedHistory<'a> {
                     let owner = judged.owners.entry(commit).or_default();
                     for row in rows.into_iter().flatten() {
                         *owner = owner.join(graph.judge(binding, row));
-                        judged
-                            .untyped
-                            .extend(binding.find_unknown_type(row).map(|_| commit));
+                        if binding.find_unknown_type(row).is_some()
+                            || binding.find_doubted_parent(row).is_some()
+                        {
+                            judged.untyped.insert(commit);
+                        }
                     }
                     if owner.has_customer() {
                         search.add_change(&graph, binding, commit, rows);

@@ -9,8 +9,8 @@ mod departed_members;
 mod unlinked_tables;
 
 use holdfast_postgres_customer::{
-    LinkDoubts, LinkMap, LinkProblem, MissingParents, Owner, OwnerGraph, RowValues, TableBinding,
-    TableId,
+    LinkDoubts, LinkMap, LinkProblem, Losses, MissingParents, Owner, OwnerGraph, RowValues,
+    TableBinding, TableId,
 };
 use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_history::transaction_test::TransactionTest;
@@ -52,6 +52,10 @@ struct Narrowing {
     missing: MissingParents<PairName>,
     /// The number of each table's rows that come back only as parents.
     parents: BTreeMap<TableId, u64>,
+    /// The number of those that are closed accounts.
+    accounts: BTreeMap<TableId, u64>,
+    /// The number of each table's rows that stay deleted, although their transactions are undone.
+    ended: BTreeMap<TableId, u64>,
 }
 
 impl UndoneChanges<'_> {
@@ -158,8 +162,9 @@ pub(crate) async fn narrow_to_customer(
     work = env
         .blocking(move || work.judge_pairs([before, after]))
         .await?;
-    if undo.part == UndoPart::Deletions {
-        work = env.blocking(move || work.spare_new_rows()).await?;
+    if let Some(judged) = changes.judged.clone() {
+        let sparing = move || work.drop_ended(&judged.losses)?.spare_new_rows();
+        work = env.blocking(sparing).await?;
     }
     let newest = whole.last().kept_until();
     if undo.scope.until < newest && Box::pin(has_later_changes(whole, map, undo)).await? {
@@ -174,16 +179,18 @@ pub(crate) async fn narrow_to_customer(
         let present = present?.find_parents(&states.list()).await?;
         work = env.blocking(move || work.drop_moved(present)).await?;
     }
-    work = env.blocking(move || work.add_missing_parents()).await?;
     work = Box::pin(departed_members::leave_out(
         changes, whole, undo, work, plan,
     ))
     .await?;
+    work = env.blocking(move || work.add_missing_parents()).await?;
     work.describe(undo, plan);
+    let has_root = work.changes_root();
     Box::pin(unlinked_tables::describe(
         changes,
         undo,
         &work.parents,
+        has_root,
         plan,
     ))
     .await?;
@@ -260,6 +267,8 @@ impl Narrowing {
             spared: BTreeMap::new(),
             missing: MissingParents::default(),
             parents: BTreeMap::new(),
+            accounts: BTreeMap::new(),
+            ended: BTreeMap::new(),
         }
     }
 
@@ -285,7 +294,10 @@ impl Narrowing {
     }
 
     fn judge_pairs(mut self, mut graphs: [OwnerGraph; 2]) -> Result<Self, Fault> {
-        graphs.iter_mut().for_each(OwnerGraph::solve);
+        for graph in &mut graphs {
+            graph.solve();
+            self.doubts.note_ownerless_parents(graph);
+        }
         let judge = |binding: &mut TableBinding, pair: &NumberedPair| {
             let mut judge_in = |state: Side, side| {
                 let row = pair.row(side).map(RowValues::of);
@@ -344,7 +356,7 @@ impl Narrowing {
                     }
                     (Owner::Nobody, _) => {
                         if let Some((_, row)) = find_row(Owner::Nobody) {
-                            self.doubts.note_unknown_type(&mut own.binding, &row);
+                            self.doubts.note_ownerless(&mut own.binding, &row);
                         }
                     }
                     (Owner::Disputed, Some((side, row))) => {
@@ -383,6 +395,30 @@ impl Narrowing {
             })?;
         }
         Ok(())
+    }
+
+    /// Leaves out the memberships and tokens that only share a transaction with a deletion.
+    fn drop_ended(mut self, losses: &Losses) -> Result<Self, Fault> {
+        for own in &mut self.tables {
+            let mut ended = BTreeSet::new();
+            own.pass_kept(&mut |binding, pair| {
+                let row = pair.row(Side::Before).map(RowValues::of);
+                if row.is_some_and(|row| losses.has_ended(binding, &row)) {
+                    ended.insert(pair.number);
+                }
+                Ok(())
+            })?;
+            if !ended.is_empty() {
+                *self.ended.entry(own.binding.table()).or_default() += ended.len() as u64;
+                own.kept = &own.kept - &ended;
+            }
+        }
+        Ok(self)
+    }
+
+    fn changes_root(&self) -> bool {
+        let mut tables = self.tables.iter();
+        tables.any(|own| self.map.is_root(own.binding.table()) && !own.kept.is_empty())
     }
 
     /// Lets the rows stay that a deleting transaction has inserted, such as an invoice, or its entry in a log.
@@ -458,10 +494,14 @@ impl Narrowing {
                 Ok(())
             })?;
         }
-        for (place, number) in missing.finish() {
+        for parent in missing.finish() {
+            let (place, number) = parent.name;
             let own = &mut self.tables[place];
             own.kept.insert(number);
             *self.parents.entry(own.binding.table()).or_default() += 1;
+            if parent.is_closed_account {
+                *self.accounts.entry(own.binding.table()).or_default() += 1;
+            }
         }
         Ok(self)
     }
@@ -496,6 +536,24 @@ impl Narrowing {
             let table = map.show_table(*table);
             format!("the customer's rows, or their parents, need {} of {table}, which belong to no customer and come back too", count_of(rows, "row"))
         }));
+        plan.notes.extend(self.ended.iter().map(|(table, rows)| {
+            let table = map.show_table(*table);
+            format!(
+                "{} of {table} ended an access or were used up, and will stay deleted",
+                count_of(rows, "row")
+            )
+        }));
+        if undo.part == UndoPart::Deletions {
+            plan.shortfalls.extend(self.accounts.iter().map(|(table, rows)| {
+                let table = map.show_table(*table);
+                let what = format!(
+                    "{} of {table} would come back and could log in again, because the customer's rows refer to them",
+                    count_of(rows, "deleted account")
+                );
+                let remedy = "accept that, and then close those accounts with your application";
+                ShortfallKind::Rows.of(table, what, remedy)
+            }));
+        }
         plan.shortfalls.extend(self.spared.iter().map(|(table, rows)| {
             let table = map.show_table(*table);
             let what = format!(

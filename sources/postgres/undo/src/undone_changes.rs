@@ -2,6 +2,7 @@
 
 use holdfast_postgres_customer::LinkMap;
 use holdfast_postgres_history::chains::JoinedHistory;
+use holdfast_postgres_history::customers::CommitOwners;
 use holdfast_postgres_history::live_database::LiveDatabase;
 use holdfast_postgres_history::patterns::TablePatterns;
 use holdfast_postgres_history::states::WholeState;
@@ -115,6 +116,8 @@ pub(crate) struct UndoneChanges<'a> {
     pub(crate) awaits_point: bool,
     /// For the undo of a customer, how the tables belong to it.
     pub(crate) links: Option<Arc<LinkMap>>,
+    /// For the undo of a customer's deletions, whose rows the transactions of the period have changed.
+    pub(crate) judged: Option<Arc<CommitOwners>>,
 }
 
 impl<'a> UndoneChanges<'a> {
@@ -146,6 +149,7 @@ impl<'a> UndoneChanges<'a> {
             added_columns: BTreeSet::new(),
             awaits_point: false,
             links: None,
+            judged: None,
             history,
             names,
         };

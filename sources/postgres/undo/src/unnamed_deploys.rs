@@ -1,5 +1,6 @@
 //! Keeps an undo of a period, or by filters, from taking back a deploy that merely lies among its changes.
 
+use holdfast_postgres_customer::Owner;
 use holdfast_postgres_log::summary::has_orm_record;
 use holdfast_postgres_server::layout::WalPosition;
 use holdfast_types::Fault;
@@ -44,6 +45,11 @@ pub(crate) async fn check(
         .collect();
     let steps = list_steps(&changes.history, undo.scope.since, undo.scope.until).await?;
     let is_undone = |commit: u64| changes.commits.has(WalPosition(commit));
+    // A statement of a migration knows no customers.
+    let is_of_one_customer = |commit: u64| {
+        let judged = changes.judged.as_ref();
+        judged.is_some_and(|judged| judged.owners.get(&commit) == Some(&Owner::Customer))
+    };
     let kinds = classify_migrations(&steps.iter().map(describe_step).collect::<Vec<_>>());
     for (place, step) in steps.iter().enumerate() {
         let Some(id) = step.id() else { continue };
@@ -84,6 +90,7 @@ pub(crate) async fn check(
                 if writes.any(|write| {
                     filter.since <= write.time
                         && is_undone(write.commit)
+                        && (kind == Some(MigrationKind::Data) || !is_of_one_customer(write.commit))
                         && commits.contains(&Some(write.commit))
                 }) {
                     written.push(table);

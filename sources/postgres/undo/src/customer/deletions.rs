@@ -9,6 +9,7 @@ use holdfast_types::changes::{ChangeFilter, ChangeScope, TransactionSummary};
 use holdfast_types::undo::TransactionChoice;
 use holdfast_types::{Fault, count_of};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use crate::transaction_set::ChosenTransactions;
 use crate::undone_changes::{UndoneChanges, list};
@@ -134,6 +135,7 @@ impl UndoneChanges<'_> {
             chosen.listed = sorted.own.listed;
         }
         self.notes.extend(notes);
+        self.judged = Some(Arc::new(judged));
         Ok(())
     }
 }

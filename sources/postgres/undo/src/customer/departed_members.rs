@@ -74,9 +74,8 @@ pub(super) async fn leave_out(
 impl Narrowing {
     fn collect_memberships(&mut self) -> Result<Departures<PairName>, Fault> {
         let mut departures = Departures::new(&self.map);
-        let tables: BTreeSet<TableId> = self.map.list_membership_tables().collect();
         for (place, own) in self.tables.iter_mut().enumerate() {
-            if !tables.contains(&own.binding.table()) {
+            if !self.map.bears_on_access(own.binding.table()) {
                 continue;
             }
             own.pass_kept(&mut |binding, pair| match Side::BOTH

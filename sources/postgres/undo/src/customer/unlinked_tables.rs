@@ -29,6 +29,7 @@ pub(super) async fn describe(
     changes: &UndoneChanges<'_>,
     undo: &Undo,
     parents: &BTreeMap<TableId, u64>,
+    changes_root: bool,
     plan: &mut UndoPlan,
 ) -> Result<(), Fault> {
     let Some(map) = &changes.links else {
@@ -67,9 +68,10 @@ pub(super) async fn describe(
             counts.weight() == counts.deleted + spared && counts.deleted <= put_back
         };
         let name = map.show_table(table);
-        let doubt = map
-            .find_forgotten_path(table)
-            .or_else(|| map.find_pointer(table).filter(|_| put_back == 0));
+        // Users with a `current_organization_id` may have gone with the organisation, but not with a project.
+        let may_be_part = put_back == 0 && (changes_root || undo.part != UndoPart::Deletions);
+        let pointer = map.find_pointer(table).filter(|_| may_be_part);
+        let doubt = map.find_forgotten_path(table).or(pointer);
         let undone = if put_back == 0 {
             "undone"
         } else {
