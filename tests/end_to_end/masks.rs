@@ -160,27 +160,11 @@ fn a_mask_that_does_not_fit_is_refused_and_staging_keeps_its_settings() {
         1,
         "is the one that was backed up",
     );
-    for (rules, words) in [
-        (
-            "[user]\nkeep = 'id'",
-            "line 1 of the mask: the backup has no table user",
-        ),
-        (
-            "[users]\nkeep = 'mail'",
-            "line 2 of the mask: table public.users has no column mail",
-        ),
-    ] {
-        std::fs::write(shop.directory.path("strict.toml"), rules).expect("a file");
-        let export = "holdfast export ./c --mask strict.toml -o x.dump";
-        if rules.starts_with("[users]") {
-            assert_ends(&shop.types(export), 4, "do not exist: public.users.mail");
-        }
-        assert_ends(
-            &shop.types(&format!("{export} >>strict.toml; {export}")),
-            2,
-            words,
-        );
-    }
+    let stale = "[user]\nkeep = 'id'\n[users]\nkeep = 'mail'\n";
+    std::fs::write(shop.directory.path("strict.toml"), stale).expect("a file");
+    let export = "holdfast export ./c --mask strict.toml -o x.dump";
+    let exported = shop.types(&format!("{export} >>strict.toml || {export}"));
+    assert_ends(&exported, 0, "what does not exist: user, users.mail");
     let violating = restore("", "--to $SERVER/staging");
     for words in [
         "the mask of note gives values",

@@ -9,7 +9,7 @@ CREATE TABLE addresses (id int PRIMARY KEY, street text NOT NULL);
 CREATE TABLE organizations (id int PRIMARY KEY, name varchar(20) NOT NULL UNIQUE, plan plan NOT NULL,
     address_id int NOT NULL REFERENCES addresses, api_key uuid NOT NULL UNIQUE, admin_notes text);
 CREATE TABLE users (id int PRIMARY KEY, email text NOT NULL CHECK (email LIKE '%@%'), name text NOT NULL, is_admin bool NOT NULL,
-    password_hash text NOT NULL, totp_secret text, settings jsonb NOT NULL, current_organization_id int REFERENCES organizations);
+    password_hash text NOT NULL, totp_secret text, settings jsonb NOT NULL, current_organization_id int);
 CREATE UNIQUE INDEX ON users (lower(email));
 CREATE TABLE memberships (organization_id int REFERENCES organizations, user_id int REFERENCES users, PRIMARY KEY (organization_id, user_id));
 CREATE TABLE dashboards (id int PRIMARY KEY, user_id int NOT NULL REFERENCES users, title text);

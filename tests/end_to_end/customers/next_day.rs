@@ -171,7 +171,7 @@ async fn a_project_comes_back_without_those_who_have_left() {
 const PRISMA: &str = r#"
 CREATE ROLE app LOGIN CREATEDB; ALTER DATABASE shop OWNER TO app; GRANT ALL ON SCHEMA public TO app; SET ROLE app;
 CREATE TABLE schema_migrations (version text PRIMARY KEY); CREATE TABLE accounts (id int PRIMARY KEY);
-CREATE TABLE users (id int PRIMARY KEY, password text, current_account_id int REFERENCES accounts);
+CREATE TABLE users (id int PRIMARY KEY, password text, current_account_id int);
 CREATE TABLE memberships (account_id int NOT NULL REFERENCES accounts, user_id int NOT NULL REFERENCES users ON DELETE CASCADE);
 CREATE TABLE api_tokens (id int PRIMARY KEY, account_id int NOT NULL REFERENCES accounts);
 CREATE TABLE projects (id int PRIMARY KEY, account_id int NOT NULL REFERENCES accounts);
@@ -179,12 +179,13 @@ CREATE TABLE watchers (id int PRIMARY KEY, project_id int NOT NULL REFERENCES pr
 CREATE TABLE account_users (id int PRIMARY KEY, account_id int NOT NULL REFERENCES accounts, user_id int NOT NULL REFERENCES users);
 CREATE TABLE project_members (project_id int NOT NULL REFERENCES projects ON DELETE CASCADE, user_id int NOT NULL REFERENCES users);
 CREATE TABLE project_shares (project_id int NOT NULL REFERENCES projects ON DELETE CASCADE, user_id int NOT NULL REFERENCES users);
-CREATE TABLE "Task" (id int PRIMARY KEY, project_id int NOT NULL REFERENCES projects ON DELETE CASCADE, author_id int REFERENCES users);
+CREATE TABLE "Task" (id int PRIMARY KEY, project_id int NOT NULL REFERENCES projects ON DELETE CASCADE, author_id int REFERENCES users,
+    reviewer_id int REFERENCES users ON DELETE SET NULL, assignee_id int REFERENCES account_users ON DELETE SET NULL);
 INSERT INTO accounts VALUES (1); INSERT INTO users SELECT n, 'hash' FROM generate_series(1, 5) n;
 INSERT INTO memberships SELECT 1, n FROM generate_series(1, 4) n; INSERT INTO api_tokens VALUES (1, 1);
 INSERT INTO projects VALUES (1, 1), (2, 1), (3, 1); INSERT INTO watchers VALUES (1, 2, 2); INSERT INTO account_users VALUES (1, 1, 2);
 INSERT INTO project_members VALUES (1, 1), (1, 3); INSERT INTO project_shares VALUES (1, 1), (1, 3);
-INSERT INTO "Task" SELECT n, 1, 1 FROM generate_series(1, 20) n; INSERT INTO "Task" VALUES (21, 3, 4)"#;
+INSERT INTO "Task" SELECT n, 1, 1, 1 + n % 2 * 2, 1 FROM generate_series(1, 20) n; INSERT INTO "Task" VALUES (21, 3, 4)"#;
 
 /// User 2 is removed, 3 and 4 close their accounts, and 5 was nobody's. A deploy and an open transaction follow.
 #[tokio::test]
@@ -227,10 +228,10 @@ async fn an_undo_beside_ordinary_work_lets_nobody_back_in() {
         "1 row of public.project_shares would give",
     );
     teams.undo(options).assert_ok();
-    let state = r#"SELECT (SELECT count(*) FROM "Task"), (SELECT sum(id) FROM users), (SELECT sum(user_id) FROM memberships),
+    let state = r#"SELECT (SELECT (count(*), sum(reviewer_id), count(assignee_id)) FROM "Task"), (SELECT sum(id) FROM users), (SELECT sum(user_id) FROM memberships),
         (SELECT sum(user_id) FROM project_members), (SELECT sum(user_id) FROM project_shares),
         EXISTS (SELECT FROM api_tokens UNION SELECT FROM watchers UNION SELECT FROM account_users)"#;
-    assert_eq!(shop.sql(state), "21|7|5|1|1|f");
+    assert_eq!(shop.sql(state), "(21,10,0)|7|5|1|1|f");
 
     teams.commit(
         "DELETE FROM projects WHERE id = 3

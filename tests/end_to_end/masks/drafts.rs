@@ -15,6 +15,9 @@ CREATE TABLE homes (id int PRIMARY KEY, place point NOT NULL, fence polygon NOT 
     network cidr NOT NULL, stay daterange NOT NULL, rooms int4range NOT NULL, form xml NOT NULL, flags bit(5) NOT NULL,
     postal address NOT NULL, rent money NOT NULL, EXCLUDE USING gist (stay WITH &&));
 CREATE TABLE schema_migrations (version text PRIMARY KEY);
+CREATE TABLE variables AS SELECT 'DB_PASSWORD' AS key, 'zqxhorse' AS value FROM generate_series(1, 20);
+CREATE TABLE employees AS SELECT 30 + n AS rate FROM generate_series(1, 20) n;
+CREATE TABLE permissions AS SELECT 'edit articles' AS name;
 CREATE TABLE visits AS SELECT '4242' AS card_last4, 'zqx' AS hiv_status, 'zqxjdoe' AS approver, 'zqxword1' AS network, n % 3 AS gender,
     'amazon' AS service_name, '{"pw": "zqx", "pregnant": true, "channel": "general"}'::jsonb AS data FROM generate_series(1, 20) n;
 CREATE FUNCTION call_out() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
@@ -71,6 +74,8 @@ fn the_draft_hides_what_is_private_and_keeps_what_the_application_needs() {
         sql(visits),
         r#"f|||amazon|{"channel": "general", "pregnant": false}"#
     );
+    let others = "SELECT (TABLE permissions), (SELECT min(value) = 'zqxhorse' FROM variables), max(rate) > 50 OR min(rate) < 31 FROM employees";
+    assert_eq!(sql(others), "edit articles|f|t");
     let homes = "SELECT count(*), bool_or(place ~= '(13.4,52.5)' OR area(area) > 0 OR (postal).street IS NOT NULL OR NOT isempty(rooms)
         OR lower(stay) = '2026-01-01'::date + 10 * id), min(masklen(network)) FROM homes";
     assert_eq!(sql(homes), "5|f|23");

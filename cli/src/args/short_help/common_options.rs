@@ -55,6 +55,18 @@ const YES: CommonOption = ("--yes", "ask nothing");
 
 pub(super) const COMMON_OPTIONS: &[(&str, &[CommonOption])] = &[
     (
+        "refresh",
+        &[
+            ("--to ADDRESS", "the database to replace"),
+            MASK,
+            ("--recurring CRON", "when to refresh; default: daily"),
+            FOR,
+            EXCLUDE_ROWS,
+            ("--run-sql FILE", "run this in the copy, before it is used"),
+            ("--remove", "stop refreshing; the database stays"),
+        ],
+    ),
+    (
         "protect",
         &[
             ("--name NAME", "the source's name; default: the database's"),

@@ -296,12 +296,22 @@ fn list_ancestors<'a>(
 }
 
 impl<T: Copy + Ord> DepartedRows<T> {
-    /// Adds a row that is to be as it was, and that may refer to one of the memberships.
-    pub fn add_child(&mut self, name: T, binding: &mut TableBinding, row: &RowValues<'_>) {
-        for (_, key) in binding.list_references(row, true) {
+    /// Adds a row that is to be as it was, and that may refer to one of the memberships. If it `may_detach`, an
+    /// optional reference needs none.
+    pub fn add_child(
+        &mut self,
+        name: T,
+        binding: &mut TableBinding,
+        row: &RowValues<'_>,
+        may_detach: bool,
+    ) {
+        for (link, key) in binding.list_references(row, true) {
             let Some(membership) = self.by_key.get(&key) else {
                 continue;
             };
+            if may_detach && binding.map.links[link].leaves_null {
+                continue;
+            }
             if is_grant_table(&binding.map.tables.all[binding.table].name.name) {
                 self.grants.push((*membership, name));
             } else if !self.unwanted.contains(&name) {

@@ -9,7 +9,8 @@ use crate::link_map::{
     Link, LinkMap, LinkOrigin, LinkParent, LinkRank, TableId, TargetId, TypeColumn,
 };
 use crate::names::{
-    find_stem, has_customer_word, has_reference_ending, is_type_column, split_words, strip_endings,
+    find_stem, has_customer_word, has_reference_ending, is_pointer, is_type_column, split_words,
+    strip_endings,
 };
 use crate::tables::{TableColumn, TableScope};
 use crate::vocabulary::{is_actor_column, is_people_table};
@@ -218,7 +219,18 @@ impl LinkMap {
     ) -> Option<(Vec<usize>, TargetId)> {
         let own = &self.tables.all[table];
         let others = declared.get(&own.columns[column].name).map(Vec::as_slice);
-        let named = self.tables.nouns.find_for_column(stem, &own.name);
+        // `users.current_team_id`
+        let noun = match stem {
+            [word, noun @ ..]
+                if is_pointer(word) && !noun.is_empty() && self.logins.contains(&table) =>
+            {
+                noun
+            }
+            _ => stem,
+        };
+        let named = [stem, noun]
+            .into_iter()
+            .find_map(|words| self.tables.nouns.find_for_column(words, &own.name));
         match (named, others.unwrap_or_default()) {
             (_, [first, rest @ ..])
                 if !is_vague(stem)

@@ -24,13 +24,13 @@ struct DeletedRow<T> {
     name: T,
     keys: Vec<RowKey>,
     parents: Vec<RowKey>,
-    has_login: bool,
+    lets_in: bool,
 }
 
 /// A deleted row that must come back.
 pub struct MissingParent<T> {
     pub name: T,
-    /// Whether it is an account that can log in, and that does not come back as a member.
+    /// Whether it is a login or a membership that only comes back because rows refer to it.
     pub is_closed_account: bool,
 }
 
@@ -57,12 +57,19 @@ fn list_parents(binding: &mut TableBinding, row: &RowValues<'_>) -> Vec<RowKey> 
 }
 
 impl<T> MissingParents<T> {
-    /// Adds a row that comes back.
-    pub fn add_child(&mut self, binding: &mut TableBinding, row: &RowValues<'_>) {
-        self.needed.extend(list_parents(binding, row));
-        let references = binding.list_references(row, true).into_iter();
-        let members = references.filter(|(link, _)| binding.map.links[*link].is_membership);
-        self.members.extend(members.map(|(_, person)| person));
+    /// Adds a row that comes back. If it `may_detach`, it does without the people whom it names optionally.
+    pub fn add_child(&mut self, binding: &mut TableBinding, row: &RowValues<'_>, may_detach: bool) {
+        for (link, key) in binding.list_references(row, true) {
+            let map = &binding.map;
+            let target = &map.targets[key.target];
+            if map.links[link].is_membership {
+                self.members.insert(key.clone());
+            }
+            let is_spared = may_detach && map.links[link].leaves_null && map.lets_in(target.table);
+            if target.is_unique && !is_spared {
+                self.needed.insert(key);
+            }
+        }
     }
 
     /// Adds a deleted row that is no customer's.
@@ -87,7 +94,7 @@ impl<T> MissingParents<T> {
             name,
             keys,
             parents,
-            has_login: binding.map.has_logins(binding.table),
+            lets_in: binding.map.lets_in(binding.table),
         }));
     }
 
@@ -105,7 +112,9 @@ impl<T> MissingParents<T> {
                 let is_member = row.keys.iter().any(|key| self.members.contains(key));
                 names.push(MissingParent {
                     name: row.name,
-                    is_closed_account: row.has_login && !is_member,
+                    is_closed_account: row.lets_in
+                        && !is_member
+                        && row.keys.iter().any(|key| self.needed.contains(key)),
                 });
                 pending.extend(
                     row.parents

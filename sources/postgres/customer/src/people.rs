@@ -32,6 +32,11 @@ impl LinkMap {
         self.logins.contains(&table)
     }
 
+    /// Whether a table has logins or memberships.
+    pub(crate) fn lets_in(&self, table: TableId) -> bool {
+        self.has_logins(table) || self.has_memberships(table)
+    }
+
     /// Whether the rows of a table are people of any kind.
     pub(crate) fn has_people(&self, table: TableId) -> bool {
         self.has_logins(table)

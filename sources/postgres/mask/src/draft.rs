@@ -11,7 +11,7 @@ use crate::plan::show_column;
 use crate::rules::{KEEP_ROWS, MaskRules, Rule};
 use crate::samples::Samples;
 use crate::tables::{MaskedColumn, MaskedTable, MaskedTables};
-use crate::words::{ends_with, is_password_column, is_people_table};
+use crate::words::{ends_with, is_login_column, is_password_column, is_people_table};
 
 /// The number of columns that an error names.
 const NAMED_COLUMNS: usize = 5;
@@ -30,8 +30,6 @@ const LEGEND: &str = "\
 #[derive(Debug, Serialize, Deserialize)]
 pub struct MissingRules {
     columns: Vec<String>,
-    /// The columns that have a rule but do not exist, as after a rename.
-    gone: Vec<String>,
     /// The lines to add, with suggestions.
     pub draft: String,
 }
@@ -45,7 +43,6 @@ impl MissingRules {
     pub(crate) fn collect(guesser: &Guesser<'_>) -> Option<Self> {
         let Guesser { rules, tables, .. } = *guesser;
         let mut columns = Vec::new();
-        let mut gone = Vec::new();
         let mut draft = if rules.tables.is_empty() { LEGEND } else { "" }.to_owned();
         for (name, table) in &tables.by_name {
             let mut section = DraftSection::default();
@@ -61,38 +58,22 @@ impl MissingRules {
                     section.add(guesser, name, column, guess);
                 }
             }
-            let is_unknown = |column: &&String| {
-                !tables.has_column_or_path(name, column) && !table.generated.contains(column)
-            };
-            let unknown = rules.list_columns(name).filter(is_unknown);
-            gone.extend(unknown.map(|column| show_column(name, column)));
             if columns.len() == count {
                 continue;
             }
             draft += &section.write(name);
             if rules.list_columns(name).next().is_none() {
-                draft.extend(suggest_kept_rows(name, table));
+                draft.extend(suggest_kept_rows(guesser, name, table));
             }
         }
-        (!columns.is_empty()).then_some(Self {
-            columns,
-            gone,
-            draft,
-        })
+        (!columns.is_empty()).then_some(Self { columns, draft })
     }
 
     /// Returns the error, without the draft.
     pub fn refuse(&self) -> Fault {
         let count = count_of(self.columns.len(), "column");
-        let mut message = format!(
-            "the mask has no rule for {count}: {}",
-            list_first(&self.columns)
-        );
-        if !self.gone.is_empty() {
-            message += "; also remove the rules for these, which do not exist: ";
-            message += &list_first(&self.gone);
-        }
-        Fault::precondition(message)
+        let first = list_first(&self.columns);
+        Fault::precondition(format!("the mask has no rule for {count}: {first}"))
     }
 }
 
@@ -182,7 +163,11 @@ impl DraftSection {
 }
 
 /// Returns a comment with the line that lets the staff log in, if a table has the logins.
-fn suggest_kept_rows(name: &QualifiedName, table: &MaskedTable) -> Option<String> {
+fn suggest_kept_rows(
+    guesser: &Guesser<'_>,
+    name: &QualifiedName,
+    table: &MaskedTable,
+) -> Option<String> {
     let columns = || table.columns.iter();
     if !is_people_table(&name.name) || !columns().any(|column| is_password_column(&column.name)) {
         return None;
@@ -191,9 +176,22 @@ fn suggest_kept_rows(name: &QualifiedName, table: &MaskedTable) -> Option<String
         column.column_type.value == ValueType::Boolean
             && ends_with(&column.name, "admin staff superuser")
     });
-    let choice = flag.map_or("id = [1]".to_owned(), |flag| {
-        format!("{} = true", write_key(&flag.name))
-    });
+    let by_role = || {
+        let mut roles = columns().filter(|column| ends_with(&column.name, "role"));
+        roles.find_map(|column| {
+            Some((
+                column,
+                write_string(&guesser.find_admin_role(name, column)?),
+            ))
+        })
+    };
+    let by_login = || {
+        let login = columns().find(|column| is_login_column(&column.name))?;
+        Some((login, "[\"YOUR LOGIN\"]".to_owned()))
+    };
+    let by_flag = flag.map(|flag| (flag, true.to_string()));
+    let (column, value) = by_flag.or_else(by_role).or_else(by_login)?;
+    let choice = format!("{} = {value}", write_key(&column.name));
     Some(format!(
         "# Nobody can log in. To leave your staff's rows as they are: {KEEP_ROWS} = {{ {choice} }}\n"
     ))

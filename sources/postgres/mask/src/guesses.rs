@@ -19,7 +19,9 @@ use crate::plan::make_mask;
 use crate::rules::{MaskRules, Rule};
 use crate::samples::{SampledValue, Samples};
 use crate::tables::{ColumnPurpose, MaskedColumn, MaskedTables};
-use crate::words::{contains, is_credential_table, is_credential_value, is_people_table};
+use crate::words::{
+    contains, has, is_credential_table, is_credential_value, is_people_table, split_words,
+};
 
 /// The longest chain of foreign keys that is followed. It also ends a cycle.
 const MAX_PARENTS: usize = 16;
@@ -219,6 +221,9 @@ impl<'a> Guesser<'a> {
             _ if has_credentials && !is_time && is_credential_value(&column.name) => {
                 Treatment::Mask("a secret")
             }
+            _ if names::is_value(&column.name) && self.has_private_label(table) => {
+                Treatment::Mask("some rows name it like a secret, or like personal data")
+            }
             _ if own.value == ValueType::Uuid => Treatment::Mask("a UUID, which may be a secret"),
             _ if own.value == ValueType::Interval => Treatment::Keep("a length of time"),
             _ if matches!(own.value, ValueType::Time | ValueType::ZonedTime) => {
@@ -227,6 +232,41 @@ impl<'a> Guesser<'a> {
             _ if matches!(own.value, ValueType::Json | ValueType::Jsonb) => Treatment::Mask("JSON"),
             _ => return None,
         })
+    }
+
+    /// Whether a row of a table of keys and values has a key such as `DB_PASSWORD` or `religion`.
+    fn has_private_label(&self, table: &QualifiedName) -> bool {
+        let columns = self
+            .tables
+            .by_name
+            .get(table)
+            .into_iter()
+            .flat_map(|own| &own.columns);
+        let mut labels = columns.filter(|column| names::is_label(&column.name));
+        labels.any(|column| {
+            let values = self.samples.list_values(table, column);
+            sampled_values::list_texts(&values).any(names::is_private)
+        })
+    }
+
+    /// Returns a value of a column of roles that means an admin.
+    pub(crate) fn find_admin_role(
+        &self,
+        table: &QualifiedName,
+        column: &MaskedColumn,
+    ) -> Option<String> {
+        let is_admin = |role: &&str| {
+            has(
+                "admin administrator staff superadmin",
+                &split_words(role).concat(),
+            )
+        };
+        let values = self.samples.list_values(table, column);
+        let found = match &column.column_type.value {
+            ValueType::Enum(labels) => labels.iter().map(String::as_str).find(is_admin),
+            _ => sampled_values::list_texts(&values).find(is_admin),
+        };
+        found.map(str::to_owned)
     }
 
     /// Whether a table lists the application's own roles, settings or kinds, and not those that customers have made.

@@ -26,6 +26,8 @@ pub struct MaskPlan {
     is_utf8: bool,
     /// The columns that have their rule from `otherwise`, each with that rule.
     pub unlisted: Vec<String>,
+    /// The tables and columns that have rules and do not exist.
+    pub stale: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -53,10 +55,7 @@ impl MaskPlan {
         known: &[QualifiedName],
         secret: MaskSecret,
     ) -> Result<Self, Fault> {
-        // With `otherwise`, a mistyped name leaks nothing, and a dropped column must not stop the copy.
-        if !rules.scrambles_others {
-            check_names(rules, &tables, known)?;
-        }
+        let stale = check_names(rules, &tables, known)?;
         let guesser = Guesser::new(rules, &tables, samples);
         if let Some(missing) = MissingRules::collect(&guesser) {
             return Err(missing
@@ -108,6 +107,7 @@ impl MaskPlan {
             secret,
             is_utf8: samples.is_utf8,
             unlisted,
+            stale,
         })
     }
 

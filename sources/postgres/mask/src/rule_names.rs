@@ -1,7 +1,7 @@
 //! Checks the names in a file of rules against the database.
 
 use holdfast_postgres_server::qualified_name::QualifiedName;
-use holdfast_types::Fault;
+use holdfast_types::{Fault, printable};
 use std::collections::BTreeMap;
 
 use crate::rules::{MaskRules, Rule, TableRules, WrittenRule, refuse_line};
@@ -37,12 +37,14 @@ impl MaskedTables {
     }
 }
 
-/// Refuses rules for tables and columns that do not exist. The user may have meant one that does.
+/// Returns the tables and columns that have rules and do not exist. Those leak nothing, because every column needs a
+/// rule of its own, and a deploy that drops one must not stop the copy.
 pub(crate) fn check_names(
     rules: &MaskRules,
     tables: &MaskedTables,
     known: &[QualifiedName],
-) -> Result<(), Fault> {
+) -> Result<Vec<String>, Fault> {
+    let mut stale = Vec::new();
     let mut by_name: BTreeMap<&str, Vec<&QualifiedName>> = BTreeMap::new();
     for table in known {
         by_name.entry(&table.name).or_default().push(table);
@@ -59,11 +61,14 @@ pub(crate) fn check_names(
                 .is_none_or(|schema| *schema == table.schema)
         });
         if meant.is_empty() {
-            let what = format!("the backup has no table {}", header.name);
-            return Err(refuse_line(section.line, &what)
-                .hint("correct its schema, name or case, or remove its lines"));
+            stale.push(printable(&header.name));
+            continue;
         }
-        check_columns(rules, tables, &meant, section)?;
+        let gone = check_columns(rules, tables, &meant, section)?;
+        stale.extend(
+            gone.into_iter()
+                .map(|column| printable(&format!("{}.{column}", header.name))),
+        );
         for kept in &section.kept_rows {
             let lacks = |table: &&QualifiedName| {
                 tables.by_name.contains_key(*table)
@@ -75,47 +80,39 @@ pub(crate) fn check_names(
             }
         }
     }
-    Ok(())
+    Ok(stale)
 }
 
-/// Checks that each column of a section is in one of the tables that its header means.
-fn check_columns(
+/// Returns the columns of a section that are in none of the tables that its header means.
+fn check_columns<'a>(
     rules: &MaskRules,
     tables: &MaskedTables,
     meant: &[&QualifiedName],
-    section: &TableRules,
-) -> Result<(), Fault> {
+    section: &'a TableRules,
+) -> Result<Vec<&'a str>, Fault> {
+    let mut gone = Vec::new();
     for (column, written) in &section.columns {
-        let mut refusal = None;
+        let mut exists = false;
         for table in meant {
             let top = tables.find_top((*table).clone());
-            let is_generated = tables
-                .by_name
-                .get(&top)
-                .map(|own| own.generated.contains(column));
             let differs = |own: &WrittenRule| own.rule != written.rule;
             if top != **table && rules.find(&top, column).is_some_and(differs) {
                 let what = format!("{table} is a partition, and takes the rules of {top}");
                 return Err(refuse_line(written.line, &what).hint("remove its lines"));
             }
-            refusal = match is_generated {
-                Some(true) if written.rule != Rule::Keep => Some((
-                    format!("{table}.{column} is generated"),
-                    "remove its rule: it is computed from the masked columns",
-                )),
-                Some(false) if !tables.has_column_or_path(&top, column) => Some((
-                    format!("table {table} has no column {column}"),
-                    "correct its name or case, or remove it",
-                )),
-                _ => None,
-            };
-            if refusal.is_none() {
-                break;
+            let is_generated = tables
+                .by_name
+                .get(&top)
+                .map(|own| own.generated.contains(column));
+            if is_generated == Some(true) && written.rule != Rule::Keep && meant.len() == 1 {
+                let hint = "remove its rule: it is computed from the masked columns";
+                return Err(
+                    refuse_line(written.line, &format!("{table}.{column} is generated")).hint(hint),
+                );
             }
+            exists |= is_generated != Some(false) || tables.has_column_or_path(&top, column);
         }
-        if let Some((what, hint)) = refusal {
-            return Err(refuse_line(written.line, &what).hint(hint));
-        }
+        gone.extend((!exists).then_some(column.as_str()));
     }
-    Ok(())
+    Ok(gone)
 }

@@ -45,7 +45,6 @@ pub(crate) struct WrittenRule {
 /// The rules below all headers of one name.
 #[derive(Debug, Default)]
 pub(crate) struct TableRules {
-    pub(crate) line: usize,
     /// By the name of a column, or of a path in one.
     pub(crate) columns: BTreeMap<String, WrittenRule>,
     pub(crate) kept_rows: Vec<KeptValue>,
@@ -185,10 +184,7 @@ impl MaskRules {
                     );
                 }
                 (value, _) => {
-                    let table = self.tables.entry(read_header(path)).or_insert(TableRules {
-                        line: section.first_line,
-                        ..TableRules::default()
-                    });
+                    let table = self.tables.entry(read_header(path)).or_default();
                     if key == KEEP_ROWS {
                         table.kept_rows.extend(read_kept_rows(value, line)?);
                         continue;

@@ -43,6 +43,11 @@ pub(crate) fn check_constraints(work: &UndoWork, locks: bool) -> String {
         if !table.writes_values(work) {
             continue;
         }
+        let optional = work
+            .foreign_keys
+            .iter()
+            .filter(|key| work.detaches_orphans && key.leaves_null && table.is_at(&key.child));
+        once.extend(optional.map(|key| table.detach_orphans(key, work)));
         once.extend(table.generate_columns());
         once.extend(table.check_identities());
         once.extend(table.check_row_rules());
@@ -369,6 +374,23 @@ impl UndoTable {
             "EXISTS (SELECT FROM {} x WHERE x.holdfast_place = {alias}.ctid AND {alias}.tableoid = {} AND ({condition}))",
             self.target(),
             self.live.regclass()
+        )
+    }
+
+    /// Does to the returning rows what the later deletion of their parent would have done.
+    fn detach_orphans(&self, key: &ForeignKey, work: &UndoWork) -> String {
+        let returning = work.tables_at(&key.parent).map(Self::target);
+        let lacks = returning.chain([key.parent.rows.clone()]).map(|rows| {
+            format!(
+                "NOT EXISTS (SELECT FROM {rows} p WHERE {})",
+                key.connect("p", "t")
+            )
+        });
+        let column = list_columns("", &key.child.columns);
+        format!(
+            "UPDATE {} t SET {column} = NULL WHERE t.holdfast_action = 'insert' AND t.{column} IS NOT NULL AND {};\n",
+            self.target(),
+            join_all(lacks)
         )
     }
 

@@ -6,11 +6,12 @@
 
 mod deletions;
 mod departed_members;
+mod staying_rows;
 mod unlinked_tables;
 
 use holdfast_postgres_customer::{
-    LinkDoubts, LinkMap, LinkProblem, Losses, MissingParents, Owner, OwnerGraph, RowValues,
-    TableBinding, TableId,
+    LinkDoubts, LinkMap, LinkProblem, MissingParents, Owner, OwnerGraph, RowValues, TableBinding,
+    TableId,
 };
 use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_history::transaction_test::TransactionTest;
@@ -43,6 +44,8 @@ struct CustomerTable {
 /// The work on the compared tables. Its methods block.
 struct Narrowing {
     map: Arc<LinkMap>,
+    /// Whether only the customer's deletions are undone.
+    is_of_deletions: bool,
     tables: Vec<CustomerTable>,
     doubts: LinkDoubts,
     /// The number of each table's rows that have changed their owner.
@@ -261,6 +264,7 @@ impl Narrowing {
         }
         Self {
             map: Arc::clone(map),
+            is_of_deletions: changes.judged.is_some(),
             tables: bound,
             doubts: LinkDoubts::default(),
             moved: BTreeMap::new(),
@@ -397,55 +401,9 @@ impl Narrowing {
         Ok(())
     }
 
-    /// Leaves out the memberships and tokens that only share a transaction with a deletion.
-    fn drop_ended(mut self, losses: &Losses) -> Result<Self, Fault> {
-        for own in &mut self.tables {
-            let mut ended = BTreeSet::new();
-            own.pass_kept(&mut |binding, pair| {
-                let row = pair.row(Side::Before).map(RowValues::of);
-                if row.is_some_and(|row| losses.has_ended(binding, &row)) {
-                    ended.insert(pair.number);
-                }
-                Ok(())
-            })?;
-            if !ended.is_empty() {
-                *self.ended.entry(own.binding.table()).or_default() += ended.len() as u64;
-                own.kept = &own.kept - &ended;
-            }
-        }
-        Ok(self)
-    }
-
     fn changes_root(&self) -> bool {
         let mut tables = self.tables.iter();
         tables.any(|own| self.map.is_root(own.binding.table()) && !own.kept.is_empty())
-    }
-
-    /// Lets the rows stay that a deleting transaction has inserted, such as an invoice, or its entry in a log.
-    fn spare_new_rows(mut self) -> Result<Self, Fault> {
-        let mut has_updates = false;
-        for own in &mut self.tables {
-            // Without a key, a new row may be what an update has made of a deleted one.
-            if !own.table.columns.has_key() && own.table.difference.counts.deleted > 0 {
-                continue;
-            }
-            let mut new = BTreeSet::new();
-            own.pass_kept(&mut |_, pair| {
-                match Side::BOTH.map(|side| pair.row(side)) {
-                    [None, _] if pair.group() == 0 => new.extend([pair.number]),
-                    [before, after] => has_updates |= before.and(after).is_some(),
-                }
-                Ok(())
-            })?;
-            own.kept = &own.kept - &new;
-            let table = own.binding.table();
-            if !new.is_empty() && !self.map.has_records(table) {
-                *self.spared.entry(table).or_default() += new.len() as u64;
-            }
-        }
-        // A refund's row would stay, and its balance would not.
-        self.spared.retain(|_, _| has_updates);
-        Ok(self)
     }
 
     /// Returns a graph that wants the present state of the kept rows.
@@ -489,7 +447,7 @@ impl Narrowing {
         for own in &mut self.tables {
             own.pass_kept(&mut |binding, pair| {
                 if let Some(row) = pair.row(Side::Before) {
-                    missing.add_child(binding, &RowValues::of(row));
+                    missing.add_child(binding, &RowValues::of(row), self.is_of_deletions);
                 }
                 Ok(())
             })?;
@@ -536,33 +494,7 @@ impl Narrowing {
             let table = map.show_table(*table);
             format!("the customer's rows, or their parents, need {} of {table}, which belong to no customer and come back too", count_of(rows, "row"))
         }));
-        plan.notes.extend(self.ended.iter().map(|(table, rows)| {
-            let table = map.show_table(*table);
-            format!(
-                "{} of {table} ended an access or were used up, and will stay deleted",
-                count_of(rows, "row")
-            )
-        }));
-        if undo.part == UndoPart::Deletions {
-            plan.shortfalls.extend(self.accounts.iter().map(|(table, rows)| {
-                let table = map.show_table(*table);
-                let what = format!(
-                    "{} of {table} would come back and could log in again, because the customer's rows refer to them",
-                    count_of(rows, "deleted account")
-                );
-                let remedy = "accept that, and then close those accounts with your application";
-                ShortfallKind::Rows.of(table, what, remedy)
-            }));
-        }
-        plan.shortfalls.extend(self.spared.iter().map(|(table, rows)| {
-            let table = map.show_table(*table);
-            let what = format!(
-                "{table} would keep {} that the deleting transactions inserted, while their updates are set back",
-                count_of(rows, "row")
-            );
-            let remedy = "keep an updated table as it is with --exclude-table, or undo them wholly with --transaction";
-            ShortfallKind::Rows.of(table, what, remedy)
-        }));
+        self.describe_staying(plan);
         add_link_problems(plan, self.doubts.describe_unfollowed(map));
         add_link_problems(plan, self.doubts.describe_disputes(map, "not undone"));
         let moved = self.moved.iter().map(|(table, rows)| LinkProblem {

@@ -151,6 +151,8 @@ struct UndoWork {
     staged: Vec<StagedRows>,
     foreign_keys: Vec<ForeignKey>,
     on_conflict: OnConflict,
+    /// Whether a row comes back without a parent whose deletion would only have left a null in it.
+    detaches_orphans: bool,
     period: AccidentPeriod,
     earlier_undos: EarlierUndos,
     triggers: TriggerMode,

@@ -177,6 +177,8 @@ pub(crate) struct ForeignKey {
     /// Whether the key has a `PERIOD`, so that several parents together may cover a child.
     pub(crate) has_period: bool,
     pub(crate) cascades: Cascades,
+    /// Whether it has one column, and `ON DELETE SET NULL`.
+    pub(crate) leaves_null: bool,
 }
 
 /// Reads the foreign keys from or to some tables.
@@ -196,6 +198,7 @@ pub(crate) async fn read_foreign_keys(
         operators: rows.iter().map(Operator::of).collect(),
         matches_fully: rows[0].get("matches_fully"),
         has_period: rows[0].get("has_period"),
+        leaves_null: rows[0].get("leaves_null"),
         cascades: Cascades {
             on_delete: rows[0].get("cascades_deletions"),
             on_update: rows[0].get("cascades_updates"),

@@ -189,6 +189,7 @@ impl PreparedUndo {
             large_objects: None,
             staged,
             on_conflict: undo.on_conflict,
+            detaches_orphans: changes.judged.is_some(),
             period: AccidentPeriod::of(&undo.scope),
             earlier_undos: comparison.earlier_undos.clone(),
             search_path,

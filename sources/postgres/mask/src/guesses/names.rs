@@ -1,11 +1,15 @@
 //! What the name of a column, a key of JSON or a table suggests. No name keeps a column whose values disagree.
 
-use crate::words::{contains, ends_with, has, is_personal_column, is_secret_column, split_words};
+use crate::words::{
+    contains, ends_with, has, is_people_table, is_personal_column, is_secret_column, split_words,
+};
 
 /// These are private even as a flag or a repeated code.
-const SENSITIVE: &str = "age allergy birth birthdate birthday blood bmi born caste citizenship criminal diagnosis \
-    disability disease dob ethnicity gender hiv illness immigration income insurance marital medical medication \
-    nationality political pregnancy pregnant race religion salary sex sexual smoker symptom therapy veteran visa wage";
+const SENSITIVE: &str = "age allergy backgroundcheck birth birthdate birthday blood bmi bonus born caste citizenship \
+    compensation creditscore criminal diagnosis disability disease dob ethnicity gender hiv hourlyrate illness \
+    immigration income insurance kyc leavetype marital medical medication nationality payrate performancerating \
+    political pregnancy pregnant pronoun race religion salary sex sexual sick smoker symptom therapy unionmember \
+    veteran visa wage";
 /// These identify somebody, if they end a name.
 const IDENTIFYING: &str = "address alias avatar bic card city company cvc cvv domain email employer fax handle host hostname \
     iban ip licence license location login mail mobile nick passport phone pin postal postcode ssn street surname \
@@ -27,13 +31,15 @@ const CODES: &str = "action algo algorithm backend class codename cycle driver e
     kind level method mode model notification permission plan policy priority provider queue region role rule scheme \
     scope service severity stage state status strategy style theme tier type unit version visibility";
 /// The columns by which frameworks find their rows, although they are named like what people type.
-const LOOKUPS: [(&str, &str); 6] = [
+const LOOKUPS: [(&str, &str); 8] = [
     ("action_text_rich_texts", "name"),
     ("active_storage_attachments", "name"),
     ("auth_group", "name"),
     ("django_celery_beat_periodictask", "task"),
     ("flipper_gates", "feature_key"),
     ("flipper_gates", "key"),
+    ("media", "collection_name"),
+    ("personal_access_tokens", "abilities"),
 ];
 /// Numbers that order, count or limit rows.
 const MEASURES: &str = "attempt code count day depth duration flag hour idx index interval left length lft limit \
@@ -90,7 +96,16 @@ pub(super) fn is_title(name: &str) -> bool {
 }
 
 pub(super) fn is_label(name: &str) -> bool {
-    ends_with(name, "code id identifier key name slug var")
+    ends_with(name, "code group id identifier key name slug var")
+}
+
+pub(super) fn is_value(name: &str) -> bool {
+    ends_with(name, "answer value")
+}
+
+/// Whether each row of a table describes a person.
+pub(super) fn is_of_person(table: &str) -> bool {
+    is_people_table(table) || ends_with(table, "applicant candidate employee patient student")
 }
 
 pub(super) fn is_code(name: &str) -> bool {

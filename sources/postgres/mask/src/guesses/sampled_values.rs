@@ -12,6 +12,7 @@ use crate::words::{contains, ends_with, is_people_table, is_secret_column, split
 /// A set of codes has at most so many, and the sample has each so often on average.
 const MAX_CODES: usize = 50;
 const MIN_REPEATS: usize = 3;
+const MAX_PERSONAL_CODES: usize = 10;
 /// Fewer values may all be one person's.
 const MIN_VALUES: usize = 8;
 
@@ -104,7 +105,11 @@ impl Guesser<'_> {
                 Treatment::Mask("beyond this database's keys")
             };
         }
+        // A person's numbers are kept only as codes.
+        let is_figure = names::is_of_person(place.table)
+            && values.iter().collect::<HashSet<_>>().len() > MAX_PERSONAL_CODES;
         if !values.is_empty()
+            && !is_figure
             && all(&|number| number.unsigned_abs() <= MAX_SMALL_NUMBER.unsigned_abs())
         {
             Treatment::Keep("small numbers")
@@ -113,7 +118,7 @@ impl Guesser<'_> {
         } else if names::is_event(place.name) && all(&is_epoch) {
             Treatment::Keep("when something happened")
         } else if is_repeated(&values.iter().collect(), values.len())
-            && !is_people_table(place.table)
+            && !names::is_of_person(place.table)
             && !has_texts
             && all(&|number| number < 100_000)
         {
@@ -160,7 +165,7 @@ impl Guesser<'_> {
         {
             return Treatment::Keep("names from a standard");
         }
-        if is_label && all(&shapes::is_code) {
+        if is_label && all(&|text| text.split(' ').all(shapes::is_code)) {
             return Treatment::Keep("the names of the application's own settings, roles or kinds");
         }
         if names::is_typed(place.name) || names::is_title(place.name) && !is_code {

@@ -1,4 +1,4 @@
-//! Scrambles a text so that each address, URL, UUID, time and phone number in it stays one.
+//! Scrambles a text so that each address, URL, UUID, time, phone number and HTML tag in it stays one.
 //!
 //! Such a *form* gets the mask that it would get in a column of its own. The rest of the text is scrambled as a whole.
 
@@ -51,6 +51,7 @@ static FORMS: LazyLock<Regex> = LazyLock::new(|| {
         r"(?-u:\+[1-9]\d(?:[ ().-]{0,2}\d){5,13}|\+[1-9](?:[ ().-]{1,2}\d)(?:[ ().-]{0,2}\d){5,13})",
         r"(?i-u:\b[0-9a-f]{32,}\b|#[0-9a-f]{6}\b|(?:%[0-9a-f]{2})+)",
         r"(?i-u:\b(?:c[0-9a-z]{24}|[0-7][0-9a-hjkmnp-tv-z]{25})\b)",
+        r"</?(?:a|b|blockquote|br|code|div|em|h[1-6]|i|li|ol|p|pre|span|strong|table|td|th|tr|u|ul)(?:/?>| )",
         // A digit alone is an option, or the key of a row.
         r"(?-u:\b\d\b)",
     ];
@@ -69,21 +70,25 @@ fn is_constant(text: &[u8]) -> bool {
         .any(|word| word.as_bytes().eq_ignore_ascii_case(text))
 }
 
-/// Whether a text has the times of cron or systemd, such as `15 3 * * mon`.
+/// Whether a text has the times of cron, systemd or iCalendar, such as `15 3 * * mon`.
 pub(crate) fn is_schedule(text: &str) -> bool {
     let is_name = |word: &str| word.len() == 3 && CALENDAR.contains(&word.to_ascii_lowercase());
-    text.contains('*')
-        && !text.contains("**")
-        && text
-            .split(|letter: char| !letter.is_alphanumeric())
-            .all(|word| {
-                word.len() <= 2 && word.bytes().all(|byte| byte.is_ascii_digit()) || is_name(word)
-            })
+    let is_recurrence = text.trim_start_matches("RRULE:").starts_with("FREQ=")
+        && !text.contains(char::is_lowercase);
+    is_recurrence
+        || text.contains('*')
+            && !text.contains("**")
+            && text
+                .split(|letter: char| !letter.is_alphanumeric())
+                .all(|word| {
+                    word.len() <= 2 && word.bytes().all(|byte| byte.is_ascii_digit())
+                        || is_name(word)
+                })
 }
 
 fn may_have_form(text: &str) -> bool {
     text.bytes()
-        .any(|byte| byte.is_ascii_digit() || b"@:#%".contains(&byte))
+        .any(|byte| byte.is_ascii_digit() || b"@:#%<".contains(&byte))
 }
 
 impl ValueMasker {
@@ -181,7 +186,7 @@ impl ValueMasker {
             return self.mask_ip(address);
         }
         let masked = match (form.as_bytes()[0], form.len()) {
-            (_, 1) => return Some(form.to_owned()),
+            (_, 1) | (b'<', _) => return Some(form.to_owned()),
             (b'+', _) => {
                 let (country, rest) = form.split_at(PHONE_PREFIX);
                 return Some(country.to_owned() + &self.mask_letters(rest));

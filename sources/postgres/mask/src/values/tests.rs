@@ -160,6 +160,12 @@ fn yaml_and_xml_keep_their_syntax() {
             && !yaml.contains('\\'),
         "{yaml}"
     );
+    let html = mask_text(&ValueType::Text, "<p>Lovelace<br></p>");
+    assert!(
+        html.starts_with("<p>") && html.ends_with("<br></p>") && !html.contains("Lovelace"),
+        "{html}"
+    );
+    assert_eq!(mask_text(&ValueType::Text, "FREQ=WEEKLY"), "FREQ=WEEKLY");
     let job = mask_text(
         &ValueType::Text,
         "---\njob_class: Mail::Job\nat: 2026-01-31 12:00:01 Z\n",

@@ -86,6 +86,10 @@ pub(super) async fn plan_masks(
         plan.unlisted.iter().cloned(),
     ));
     findings.extend(list_in_notes(
+        "the mask has rules for what does not exist",
+        plan.stale.iter().cloned(),
+    ));
+    findings.extend(list_in_notes(
         "rows that are not masked, chosen by",
         plan.list_kept_rows(),
     ));

@@ -97,7 +97,12 @@ impl Narrowing {
         for (place, own) in self.tables.iter_mut().enumerate() {
             own.pass_kept(&mut |binding, pair| {
                 if let Some(row) = pair.row(Side::Before) {
-                    departed.add_child((place, pair.number), binding, &RowValues::of(row));
+                    departed.add_child(
+                        (place, pair.number),
+                        binding,
+                        &RowValues::of(row),
+                        self.is_of_deletions,
+                    );
                 }
                 Ok(())
             })?;
