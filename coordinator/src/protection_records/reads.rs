@@ -29,9 +29,14 @@ pub(crate) async fn record_read(core: &Core, action: &str, spec: &RestoreSpec) {
         time: core.env.clock.now(),
         event: ProtectionEvent::Read(read),
     };
+    // A new schedule writes its first record only some seconds after its first backup.
+    let is_scheduled = core.replica.read(|ledger| {
+        let mut schedules = ledger.schedules();
+        schedules.any(|schedule| schedule.template.collection == spec.collection)
+    });
     let recording = async {
         let store = core.open_collection(&spec.collection, &spec.access).await?;
-        if store.list_protection_records().await?.is_empty() {
+        if !is_scheduled && store.list_protection_records().await?.is_empty() {
             return Ok(());
         }
         store.put_protection_record(&record).await
