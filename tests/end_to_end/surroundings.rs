@@ -57,6 +57,7 @@ fn the_work_tables_of_a_restore_reach_no_subscriber_and_no_event_trigger() {
 }
 
 #[test]
+#[ignore = "long: a rare corner"]
 fn a_restore_ends_without_statistics_if_analyze_keeps_ending_its_session() {
     let shop = ShopServer::new(
         "CREATE FUNCTION fatal(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN

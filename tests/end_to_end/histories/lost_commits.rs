@@ -60,6 +60,7 @@ async fn lose_commits(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: a rare corner"]
 async fn the_commits_that_a_promoted_standby_lacks_are_listed() {
     let shop = ShopServer::new(ORDERS);
     let standby = Server::standby_of(&shop.server);

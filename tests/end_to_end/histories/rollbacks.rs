@@ -197,6 +197,7 @@ fn an_undo_refuses_a_transaction_that_the_server_has_lost() {
 }
 
 #[tokio::test]
+#[ignore = "long: a rare corner"]
 async fn an_incremental_without_a_cluster_notices_that_the_collected_log_was_undone() {
     let shop = ShopServer::new(ORDERS);
     let line = make_backup_line(&shop);
@@ -294,6 +295,7 @@ async fn a_full_notices_a_rollback_without_a_restart() {
 }
 
 #[test]
+#[ignore = "long: a rare corner"]
 fn a_backup_does_not_take_its_databases_from_two_histories() {
     let shop = ShopServer::new(ORDERS);
     shop.server.psql("postgres", "CREATE DATABASE crm");
@@ -325,6 +327,7 @@ fn a_backup_does_not_take_its_databases_from_two_histories() {
 }
 
 #[tokio::test]
+#[ignore = "long: a rare corner"]
 async fn a_full_takes_no_crash_for_a_rollback() {
     let shop = outrun_snapshot().await;
     crash(&shop);
@@ -359,6 +362,7 @@ async fn a_copy_that_ran_beside_the_server_does_not_continue_its_chain() {
 }
 
 #[tokio::test]
+#[ignore = "long: a rare corner"]
 async fn a_follower_goes_on_after_a_crash_and_starts_a_new_chain_after_a_rollback() {
     let shop = ShopServer::new(ORDERS);
     let follower = shop.follow().await;

@@ -109,6 +109,7 @@ fn jobs_that_lose_their_disk_midway_wait_for_it() {
 }
 
 #[test]
+#[ignore = "long: a rare corner"]
 fn the_protection_starts_anew_in_an_empty_directory_once_that_is_allowed() {
     let shop = ShopServer::new(TABLES);
     let home = TestDirectory::create();

@@ -162,6 +162,7 @@ fn commands_collect_the_commits_from_just_before_them() {
 }
 
 #[test]
+#[ignore = "long: a rare corner"]
 fn the_commits_of_a_restored_database_are_not_taken_for_those_of_the_dropped_one() {
     let shop = ShopServer::new(ORDERS);
     let home = TestDirectory::create();
@@ -253,6 +254,7 @@ fn after_a_change_of_keys_no_message_names_a_passphrase_that_does_not_open() {
 }
 
 #[test]
+#[ignore = "long: a rare corner"]
 fn without_complete_points_the_newest_state_and_a_removal_take_a_backup() {
     let shop = ShopServer::new(&format!(
         "CREATE ROLE owner LOGIN CREATEDB REPLICATION; ALTER DATABASE shop OWNER TO owner;
@@ -310,6 +312,7 @@ fn a_promotion_has_the_last_commit_and_a_standby_does_not_stop_a_removal() {
 }
 
 #[test]
+#[ignore = "long: a rare corner"]
 fn what_was_lost_before_a_promotion_comes_back_after_it() {
     let shop = ShopServer::new(&format!(
         "{ORDERS}; CREATE TABLE reviews AS SELECT 1 AS id; CREATE TABLE schema_migrations (version text PRIMARY KEY);

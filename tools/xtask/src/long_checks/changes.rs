@@ -54,6 +54,7 @@ const SUBJECTS: [(&[&str], &[&str]); 18] = [
             "tests/end_to_end/ordinary",
             "tests/end_to_end/ordinary_team",
             "tests/end_to_end/postgres",
+            "tests/end_to_end/surroundings",
         ],
         &[POSTGRES],
     ),
@@ -94,6 +95,7 @@ const SUBJECTS: [(&[&str], &[&str]); 18] = [
     (
         &[
             "tests/end_to_end/fleet",
+            "tests/end_to_end/health",
             "tests/end_to_end/notifications",
             "tests/end_to_end/security",
             "tests/end_to_end/week",
