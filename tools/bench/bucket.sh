@@ -86,7 +86,7 @@ for place in bucket directory; do
   measure "plan in SQL, $place" "${sql[@]}" "UNDO TRANSACTION $transaction IN '$uri' INTO SOURCE shop DRY RUN $with"
   measure "layers in SQL, $place" "${sql[@]}" "SHOW BACKUP FROM LATEST IN '$uri' $with"
   measure "changes by gRPC, $place" "${client[@]}" changes "$uri" "${key[@]}" --largest
-  measure "plan by gRPC, $place" "${client[@]}" undo "$uri" "${key[@]}" --transaction "$transaction" --to shop
+  measure "plan by gRPC, $place" "${client[@]}" undo "$uri" "${key[@]}" --transaction "$transaction" --into-source shop
   pkill -f 'start --single' && sleep 2
 done
 commands+=('changes in SQL' 'plan in SQL' 'layers in SQL' 'changes by gRPC' 'plan by gRPC')

@@ -231,9 +231,12 @@ impl LinkMap {
         let named = [stem, noun]
             .into_iter()
             .find_map(|words| self.tables.nouns.find_for_column(words, &own.name));
+        // The namesakes in another schema may be those of another application.
+        let is_near = |other: TableId| self.tables.all[other].name.schema == own.name.schema;
         match (named, others.unwrap_or_default()) {
             (_, [first, rest @ ..])
                 if !is_vague(stem)
+                    && (is_near(self.targets[*first].table) || !named.is_some_and(is_near))
                     && !rest.is_empty()
                     && rest.iter().all(|other| other == first) =>
             {
