@@ -24,7 +24,7 @@ until curl -sf --noproxy '*' --aws-sigv4 aws:amz:us-east-1:s3 -u k:s -H 'x-amz-c
   -X PUT http://127.0.0.1:8333/backups; do sleep 1; done
 export SSL_CERT_FILE=$work/cert.pem
 in_bucket() { echo "s3://backups/$1?AWS_ACCESS_KEY_ID=k&AWS_SECRET_ACCESS_KEY=s&AWS_ENDPOINT=https://localhost:9443"; }
-in_directory() { echo "$work/stored/$1"; }
+in_directory() { echo "file://$work/stored/$1"; }
 
 echo 'only a benchmark' >passphrase
 key=(--passphrase-file passphrase)

@@ -439,8 +439,8 @@ async fn check_seeds(seeds: impl Iterator<Item = u64> + Clone) -> usize {
 
 #[tokio::test]
 async fn a_customer_is_whole_or_a_problem_names_the_table() {
-    // In seed 158, a type column names a table whose own link is hidden.
-    assert!(check_seeds((3..6).chain([158])).await > 0);
+    // In seed 158, a type column names a table whose own link is hidden. In 186, it names customer 0.
+    assert!(check_seeds((3..6).chain([158, 186])).await > 0);
 }
 
 #[tokio::test]

@@ -173,7 +173,9 @@ impl TableBinding {
         };
         let link = &self.map.links[id];
         let key = self.read_columns(row, &link.columns, target)?;
+        // A row for everybody has no type that names a customer.
         let is_placeholder = link.origin == LinkOrigin::Guess
+            && matches!(link.parent, LinkParent::Target(_))
             && target == self.map.root
             && key.list_values().all(|value| PLACEHOLDERS.contains(&value))
             && !self.map.root_keys.contains_key(&key);
