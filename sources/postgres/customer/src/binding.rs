@@ -178,7 +178,8 @@ impl TableBinding {
             && matches!(link.parent, LinkParent::Target(_))
             && target == self.map.root
             && key.list_values().all(|value| PLACEHOLDERS.contains(&value))
-            && !self.map.root_keys.contains_key(&key);
+            && !self.map.root_keys.contains_key(&key)
+            && !self.map.taken_placeholders.contains(&key);
         (!is_placeholder).then_some(key)
     }
 

@@ -170,6 +170,8 @@ pub struct LinkMap {
     pub(crate) root: TargetId,
     /// The customer's keys, each as it was typed.
     pub(crate) root_keys: BTreeMap<RowKey, String>,
+    /// The values such as 0 that some customer has as its key, so that they do not mean "none".
+    pub(crate) taken_placeholders: Vec<RowKey>,
     /// The indexes of the foreign keys whose values cannot be compared.
     pub(crate) unfollowed: Vec<usize>,
     /// The links that could lead to the customer, but only remember a choice.
@@ -240,6 +242,7 @@ impl LinkMap {
             links: Vec::new(),
             root: 0,
             root_keys: BTreeMap::new(),
+            taken_placeholders: Vec::new(),
             unfollowed: Vec::new(),
             pointers: Vec::new(),
             skipped: Vec::new(),

@@ -192,6 +192,7 @@ impl LinkSurvey {
                 trial.settle(&mut map, *table, question);
             }
         }
+        map.taken_placeholders = trial.list_taken_placeholders(&map);
         map.rank_links();
         map.find_possible_paths();
         map.find_people();
@@ -255,6 +256,12 @@ fn looks_like_link(map: &LinkMap, table: TableId, column: usize) -> bool {
     !is_explained && form.can_name(KeyForm::Text) && (is_named || form == KeyForm::Uuid)
 }
 
+fn make_key(target: TargetId, form: KeyForm, text: &[u8]) -> RowKey {
+    let mut key = RowKey::new(target);
+    key.push(|bytes| KeyForm::Text.write(text, form, bytes));
+    key
+}
+
 /// How many of a sample's values a table has.
 struct Fit {
     target: TargetId,
@@ -269,6 +276,20 @@ struct Trial<'a, 'b> {
 }
 
 impl Trial<'_, '_> {
+    /// Lists the placeholders that are some customer's key.
+    fn list_taken_placeholders(&mut self, map: &LinkMap) -> Vec<RowKey> {
+        let forms: Vec<_> = map.list_forms(map.root).collect();
+        let has_guess = map.links.iter().any(|own| own.origin == LinkOrigin::Guess);
+        let ([form], true) = (&forms[..], has_guess) else {
+            return Vec::new();
+        };
+        let fits =
+            |value: &&[u8]| str::from_utf8(value).is_ok_and(|text| form.read(text).is_some());
+        let values = PLACEHOLDERS.into_iter().filter(fits);
+        let keys = values.map(|value| make_key(map.root, *form, value));
+        keys.filter(|key| (self.has_row)(key.clone())).collect()
+    }
+
     fn settle(&mut self, map: &mut LinkMap, table: TableId, question: &Question) {
         let evidence = match question.link.map(|id| &mut map.links[id].parent) {
             Some(LinkParent::ByType(types)) if self.names_tables(table, question, types) => {
@@ -568,11 +589,9 @@ impl Trial<'_, '_> {
             .filter(|value| form.read(value).is_some())
             .collect();
         let total = sample.len();
-        let (found, missing): (Vec<_>, Vec<_>) = sample.into_iter().partition(|value| {
-            let mut key = RowKey::new(target);
-            key.push(|bytes| KeyForm::Text.write(value.as_bytes(), form, bytes));
-            (self.has_row)(key)
-        });
+        let (found, missing): (Vec<_>, Vec<_>) = sample
+            .into_iter()
+            .partition(|value| (self.has_row)(make_key(target, form, value.as_bytes())));
         // The row of a missing key may have been deleted, but its number was hardly far above the others.
         let find_highest = |values: &[&String]| {
             values

@@ -252,6 +252,17 @@ fn a_guests_comment_goes_with_its_task_and_a_booking_is_disputed() {
 }
 
 #[test]
+fn a_guessed_0_means_nobody_unless_a_customer_has_that_key() {
+    let owner = |orgs: &[&str]| {
+        let rows = [orgs, &["events 1 7", "events 2 0"]].concat();
+        let map = survey_links("orgs: name; events: org_id", "orgs=7", &rows).expect("a map");
+        judge(&map, &rows).0.pop()
+    };
+    assert_eq!(owner(&["orgs 7"]), Some(Owner::Nobody));
+    assert_eq!(owner(&["orgs 7", "orgs 0"]), Some(Owner::Another));
+}
+
+#[test]
 fn the_values_confirm_a_guess_or_stop_it() {
     const RANDOM: &str = "cmd3kq81x0000uvw9h4c2";
     let schema = "orgs: name; clients: org_id>orgs; oauth_clients: name; tokens: client_id?; boards: above_ref?";
