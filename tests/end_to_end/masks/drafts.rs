@@ -83,6 +83,9 @@ fn the_draft_hides_what_is_private_and_keeps_what_the_application_needs() {
     shop.sql(
         r#"ALTER TABLE visits REPLICA IDENTITY FULL; UPDATE visits SET data = '{"channel": {"owner": "zqxann", "zqx@shop.example": 1}}'"#,
     );
+    shop.sql(
+        r#"UPDATE events SET kind = 'Called Zqxann', data = '{"state": "zqx@shop.example"}' WHERE id = 20"#,
+    );
     shop.types("holdfast backup $SERVER/shop INTO ./c")
         .assert_ok();
     let more = "[users]\nkeep_rows = { is_staff = true }\n[events]\nnull = 'data.shared'\nset = { 'data.mail.*' = 7 }\n";
@@ -97,6 +100,8 @@ fn the_draft_hides_what_is_private_and_keeps_what_the_application_needs() {
         sql("SELECT count(*) FROM visits WHERE data::text ~ 'zqx(ann|@)'"),
         "0"
     );
+    let kinds = "SELECT count(*) FILTER (WHERE kind = 'signed_in'), bool_or(kind || data ~* 'zqx(ann|@)') FROM events";
+    assert_eq!(sql(kinds), "19|f");
     let logins = "SELECT string_agg(login || id, ' ' ORDER BY login) FROM users";
     let first = sql(logins);
     shop.types(&again).assert_ok();

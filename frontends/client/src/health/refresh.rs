@@ -22,19 +22,16 @@ pub(super) fn report(schedule: &v1::Schedule, found: &mut Problems) {
     );
     if let Some(last) = refresh.last.as_ref().filter(|last| !last.passed) {
         let error = last.error.clone().unwrap_or_default();
-        // The cluster has its own copy of the file.
-        let remedy = if error.message.contains("mask") {
-            format!(
-                "hand over the corrected file: holdfast refresh {id} --mask FILE, which prints the lines that it lacks; with a fleet file, holdfast apply"
-            )
-        } else {
-            let again = format!("run it again: holdfast refresh {id}");
-            if error.hint.is_empty() {
-                again
-            } else {
-                format!("{}; then {again}", error.hint)
-            }
-        };
+        // The further lines of a hint may be a whole draft. The cluster has its own copy of the mask.
+        let first = error
+            .hint
+            .lines()
+            .next()
+            .map(|hint| format!("{hint}; then "));
+        let remedy = format!(
+            "{}run it again: holdfast refresh {id}; add --mask FILE to get the lines that a mask lacks, and to hand it over; with a fleet file, holdfast apply",
+            first.unwrap_or_default()
+        );
         found.add(
             Level::Warning,
             format!("{name} failed: {}", error.message),

@@ -18,8 +18,9 @@ const NAMED_COLUMNS: usize = 5;
 
 /// The first lines of a new file.
 const LEGEND: &str = "\
-# Each column needs one of five rules. These come from a sample of the values, and mask in doubt:
+# Each column needs one of six rules. These come from a sample of the values, and mask in doubt:
 #   keep = [...]      the real value; also choose it for texts that your code compares with constants
+#   codes = [...]     the real value if it is a word such as past_due, and else a scramble
 #   scramble = [...]  another value of the same form; equal values stay equal, so keys still join
 #   email = [...]     an address at example.invalid
 #   null = [...]
@@ -106,8 +107,8 @@ impl DraftSection {
     ) {
         let Guess { rule, reason } = guess;
         if rule == Some(Rule::Scramble) {
-            for (path, reason) in guesser.list_kept_paths(table, column) {
-                self.add_name(Rule::Keep, reason, &format!("{}.{path}", column.name));
+            for (path, rule, reason) in guesser.list_kept_paths(table, column) {
+                self.add_name(rule, reason, &format!("{}.{path}", column.name));
             }
         }
         match rule {

@@ -6,7 +6,6 @@
 mod json_paths;
 mod names;
 mod sampled_values;
-mod shapes;
 
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use std::cell::{OnceCell, RefCell};
@@ -18,6 +17,7 @@ use crate::constants::choose_constant;
 use crate::plan::make_mask;
 use crate::rules::{MaskRules, Rule};
 use crate::samples::{SampledValue, Samples};
+use crate::shapes;
 use crate::tables::{ColumnPurpose, MaskedColumn, MaskedTables};
 use crate::words::{
     contains, has, is_credential_table, is_credential_value, is_people_table, split_words,
@@ -110,12 +110,18 @@ impl<'a> Guesser<'a> {
                 reason: reference,
             };
         }
+        let is_partitioning = self.partitioning.contains(&(top_table, top.name.as_str()));
         let (rule, reason) = match self.judge(top_table, top) {
-            Treatment::Keep(reason) => (Some(Rule::Keep), reason),
-            Treatment::Mask(_)
-                if self.partitioning.contains(&(top_table, top.name.as_str()))
-                    && !names::is_private(&top.name) =>
-            {
+            Treatment::Keep(reason) => {
+                // What only the sample has shown may not hold for later rows.
+                let is_open = !is_partitioning
+                    && top.column_type.is_text()
+                    && self.judge_definition(top_table, top).is_none();
+                let sampled = || self.samples.list_values(top_table, top);
+                let rule = is_open.then(|| sampled_values::choose_keeping(&sampled()));
+                (rule.filter(fits).or(Some(Rule::Keep)), reason)
+            }
+            Treatment::Mask(_) if is_partitioning && !names::is_private(&top.name) => {
                 (Some(Rule::Keep), "rows are partitioned by it")
             }
             Treatment::Mask(reason) => {
@@ -190,12 +196,7 @@ impl<'a> Guesser<'a> {
     /// Returns `None` if the values decide.
     fn judge_definition(&self, table: &QualifiedName, column: &MaskedColumn) -> Option<Treatment> {
         let own = &column.column_type;
-        let columns = self
-            .tables
-            .by_name
-            .get(table)
-            .into_iter()
-            .flat_map(|own| &own.columns);
+        let columns = self.tables.list_columns_of(table);
         let has_credentials =
             is_credential_table(&table.name, columns.map(|own| own.name.as_str()));
         let is_number = matches!(own.value, ValueType::Integer(_));
@@ -236,12 +237,7 @@ impl<'a> Guesser<'a> {
 
     /// Whether a row of a table of keys and values has a key such as `DB_PASSWORD` or `religion`.
     fn has_private_label(&self, table: &QualifiedName) -> bool {
-        let columns = self
-            .tables
-            .by_name
-            .get(table)
-            .into_iter()
-            .flat_map(|own| &own.columns);
+        let columns = self.tables.list_columns_of(table);
         let mut labels = columns.filter(|column| names::is_label(&column.name));
         labels.any(|column| {
             let values = self.samples.list_values(table, column);
@@ -271,12 +267,7 @@ impl<'a> Guesser<'a> {
 
     /// Whether a table lists the application's own roles, settings or kinds, and not those that customers have made.
     fn is_catalog(&self, table: &QualifiedName) -> bool {
-        let mut columns = self
-            .tables
-            .by_name
-            .get(table)
-            .into_iter()
-            .flat_map(|own| &own.columns);
+        let mut columns = self.tables.list_columns_of(table);
         let has_owner = |column: &MaskedColumn| {
             column
                 .parents

@@ -22,6 +22,7 @@ mod rows;
 mod rule_names;
 mod rules;
 mod samples;
+mod shapes;
 mod tables;
 mod trials;
 mod values;

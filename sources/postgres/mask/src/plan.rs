@@ -60,7 +60,7 @@ impl MaskPlan {
         if let Some(missing) = MissingRules::collect(&guesser) {
             return Err(missing
                 .refuse()
-                .hint(format!("add these lines to the mask:\n{}", missing.draft)));
+                .hint(format!("add their rules to the mask\n{}", missing.draft)));
         }
         let mut masks: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
         let mut unlisted = Vec::new();
@@ -115,7 +115,7 @@ impl MaskPlan {
     pub fn count_columns(&self) -> (usize, usize) {
         let all = || self.masks.values().flat_map(BTreeMap::values);
         (
-            all().filter(|own| own.mask != ColumnMask::Keep).count(),
+            all().filter(|own| !own.mask.is_keeping()).count(),
             all().count(),
         )
     }
@@ -189,14 +189,10 @@ fn add_paths(
     });
     let own = &column.column_type;
     let mut paths = match (&mask, written.first()) {
-        (ColumnMask::Scramble(..), _) if own.may_have_json() => {
+        (ColumnMask::Scramble(_, paths), _) if paths.rule.is_none() && own.may_have_json() => {
             guesser.make_json_mask(table, column)
         }
-        (ColumnMask::Keep, Some(_)) if own.may_have_json() => {
-            let mut paths = JsonMask::default();
-            paths.rule = Some(Rule::Keep);
-            paths
-        }
+        (ColumnMask::Keep, Some(_)) if own.may_have_json() => JsonMask::of(Rule::Keep),
         (_, None) => return Ok(mask),
         (_, Some((_, rule))) => {
             let what = format!(
@@ -224,7 +220,7 @@ fn check_parents(guesser: &Guesser<'_>, column: &MaskedColumn, rule: &Rule) -> R
         let holds = match rule {
             Rule::Null => true,
             Rule::Set(_) => theirs == Rule::Keep || theirs == *rule,
-            Rule::Keep | Rule::Scramble | Rule::Email => theirs == *rule,
+            Rule::Keep | Rule::Codes | Rule::Scramble | Rule::Email => theirs == *rule,
         };
         if !holds {
             let why = format!(
@@ -254,7 +250,7 @@ pub(crate) fn make_mask(column: &MaskedColumn, rule: &Rule) -> Result<ColumnMask
             "its sequence would hand out the same numbers again",
             "keep it",
         ),
-        (Rule::Scramble | Rule::Email, ColumnPurpose::Listed) => {
+        (Rule::Codes | Rule::Scramble | Rule::Email, ColumnPurpose::Listed) => {
             refuse("a check constraint lists its values", "use keep or set")
         }
         (Rule::Set(_), ColumnPurpose::Key | ColumnPurpose::Unique) => refuse(
@@ -263,6 +259,10 @@ pub(crate) fn make_mask(column: &MaskedColumn, rule: &Rule) -> Result<ColumnMask
         ),
         (Rule::Null, _) if column.not_null => refuse("it is NOT NULL", "use set or scramble"),
         (Rule::Null, _) => Ok(ColumnMask::Null),
+        (Rule::Codes, _) if own.is_text() => {
+            Ok(ColumnMask::Scramble(own.clone(), JsonMask::of(Rule::Codes)))
+        }
+        (Rule::Codes, _) => refuse(&format!("type {type_name} is no text"), "use keep"),
         (Rule::Scramble, _) if own.has_scramble() => {
             Ok(ColumnMask::Scramble(own.clone(), JsonMask::default()))
         }

@@ -8,6 +8,7 @@ use holdfast_types::Fault;
 use holdfast_types::mask::MaskSecret;
 
 use crate::column_type::ColumnType;
+use crate::rules::Rule;
 use crate::values::{JsonMask, ValueMasker, write_empty};
 
 /// The length of a null.
@@ -22,6 +23,16 @@ pub(crate) enum ColumnMask {
     Empty(ColumnType),
     Scramble(ColumnType, JsonMask),
     Email(ColumnType),
+}
+
+impl ColumnMask {
+    /// Whether the usual value stays as it is.
+    pub(crate) fn is_keeping(&self) -> bool {
+        match self {
+            Self::Scramble(_, paths) => paths.rule == Some(Rule::Codes),
+            other => *other == Self::Keep,
+        }
+    }
 }
 
 /// The rows that stay as they are.

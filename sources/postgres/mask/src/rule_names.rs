@@ -18,7 +18,7 @@ impl MaskRules {
     pub fn needs_sample(&self, tables: &MaskedTables, table: &QualifiedName) -> bool {
         let is_kept = |column: &MaskedColumn| {
             self.find(table, &column.name)
-                .is_some_and(|own| own.rule == Rule::Keep)
+                .is_some_and(|own| matches!(own.rule, Rule::Keep | Rule::Codes))
         };
         tables
             .by_name
@@ -104,7 +104,10 @@ fn check_columns<'a>(
                 .by_name
                 .get(&top)
                 .map(|own| own.generated.contains(column));
-            if is_generated == Some(true) && written.rule != Rule::Keep && meant.len() == 1 {
+            if is_generated == Some(true)
+                && !matches!(written.rule, Rule::Keep | Rule::Codes)
+                && meant.len() == 1
+            {
                 let hint = "remove its rule: it is computed from the masked columns";
                 return Err(
                     refuse_line(written.line, &format!("{table}.{column} is generated")).hint(hint),

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-const EXAMPLE: &str = "below a line such as [public.users], write keep, null, scramble or email = [\"column\"], or \
+const EXAMPLE: &str = "below a line such as [public.users], write keep, codes, null, scramble or email = [\"column\"], or \
     set = { column = \"value\" }";
 
 pub(crate) const KEEP_ROWS: &str = "keep_rows";
@@ -17,6 +17,8 @@ pub(crate) const KEEP_ROWS: &str = "keep_rows";
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rule {
     Keep,
+    /// Keeps what [looks like a code](crate::shapes::is_constant), and scrambles any other text.
+    Codes,
     Scramble,
     Email,
     Null,
@@ -28,6 +30,7 @@ impl Rule {
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Keep => "keep",
+            Self::Codes => "codes",
             Self::Scramble => "scramble",
             Self::Email => "email",
             Self::Null => "null",
@@ -250,7 +253,13 @@ fn read_columns(
     let mut columns = Vec::new();
     let mut add =
         |column: &str, rule, line| columns.push((column.to_owned(), WrittenRule { rule, line }));
-    let listed = [Rule::Keep, Rule::Scramble, Rule::Email, Rule::Null];
+    let listed = [
+        Rule::Keep,
+        Rule::Codes,
+        Rule::Scramble,
+        Rule::Email,
+        Rule::Null,
+    ];
     match (listed.into_iter().find(|rule| rule.name() == key), value) {
         (Some(rule), DeValue::String(column)) => add(column, rule, line),
         (Some(rule), DeValue::Array(list)) => {

@@ -21,12 +21,12 @@ static STANDARD_NAME: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(&format!("^(?:{})$", names.join("|"))).expect("a valid pattern")
 });
 
-pub(super) fn is_standard_name(text: &str) -> bool {
+pub(crate) fn is_standard_name(text: &str) -> bool {
     STANDARD_NAME.is_match(text) || is_schedule(text)
 }
 
 /// Whether a text may be a constant of a program, such as `past_due`, `ADMIN` or `Shop::Order`.
-pub(super) fn is_code(text: &str) -> bool {
+pub(crate) fn is_code(text: &str) -> bool {
     let bytes = text.as_bytes();
     let humps = bytes
         .windows(2)
@@ -42,7 +42,7 @@ pub(super) fn is_code(text: &str) -> bool {
 }
 
 /// Whether a text is one code or several, as in `read write`. A word such as `Anna` may be a name.
-pub(super) fn is_plain_code(text: &str) -> bool {
+pub(crate) fn is_plain_code(text: &str) -> bool {
     let is_name = |word: &str| {
         word.starts_with(char::is_uppercase)
             && word.contains(char::is_lowercase)
@@ -54,12 +54,19 @@ pub(super) fn is_plain_code(text: &str) -> bool {
             .all(|word| word.is_empty() || is_code(word) && !is_name(word))
 }
 
+/// Whether a text is a name from a standard, one code, or two plain ones as in `in progress`.
+pub(crate) fn is_constant(text: &str) -> bool {
+    is_code(text)
+        || is_plain_code(text) && text.split([' ', ',']).count() <= 2
+        || is_standard_name(text)
+}
+
 /// Whether a word ends with a number, as logins and passwords do. Short ones such as `sha256` are codes.
-pub(super) fn is_numbered(text: &str) -> bool {
+pub(crate) fn is_numbered(text: &str) -> bool {
     text.len() > MAX_NUMBERED_LENGTH && text.ends_with(|letter: char| letter.is_ascii_digit())
 }
 
-pub(super) fn is_address(text: &str) -> bool {
+pub(crate) fn is_address(text: &str) -> bool {
     text.split_once('@')
         .is_some_and(|(_, host)| host.contains('.') && !host.contains('@'))
         && !text.contains([' ', '"', ',', ':', '<'])

@@ -135,6 +135,16 @@ impl MaskedTables {
         self.by_name.get(table).is_some_and(|own| own.is_of_tool)
     }
 
+    pub(crate) fn list_columns_of(
+        &self,
+        table: &QualifiedName,
+    ) -> impl Iterator<Item = &MaskedColumn> + use<'_> {
+        self.by_name
+            .get(table)
+            .into_iter()
+            .flat_map(|own| &own.columns)
+    }
+
     pub(crate) fn list_columns(&self) -> impl Iterator<Item = (&QualifiedName, &MaskedColumn)> {
         let tables = self.by_name.iter();
         tables.flat_map(|(name, table)| table.columns.iter().map(move |column| (name, column)))

@@ -39,7 +39,8 @@ impl MaskPlan {
                 .as_ref()
                 .is_some_and(|clause| clause.starts_with("UNIQUE"));
             let may_violate = |name: &&String| match masks.get(*name).map(|own| &own.mask) {
-                None | Some(ColumnMask::Keep) => false,
+                None => false,
+                Some(mask) if mask.is_keeping() => false,
                 Some(ColumnMask::Set(_) | ColumnMask::Empty(_)) => true,
                 Some(_) => !is_unique,
             };

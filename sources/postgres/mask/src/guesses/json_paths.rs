@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::mem::discriminant;
 
-use super::sampled_values::{Treatment, ValueSite, list_texts};
+use super::sampled_values::{Treatment, ValueSite, choose_keeping, list_texts};
 use super::{Guesser, names};
 use crate::rules::Rule;
 use crate::samples::SampledValue;
@@ -42,19 +42,19 @@ impl Guesser<'_> {
             mask.add_path(path).rule = Some(Rule::Set(false.to_string()));
         }
         if self.rules.find(table, &column.name).is_none() {
-            for (path, _) in self.list_kept_paths(table, column) {
-                mask.add_path(path.split('.')).rule = Some(Rule::Keep);
+            for (path, rule, _) in self.list_kept_paths(table, column) {
+                mask.add_path(path.split('.')).rule = Some(rule);
             }
         }
         mask
     }
 
-    /// Lists the paths whose values are structure, each with its reason.
+    /// Lists the paths whose values are structure, each with its rule and its reason.
     pub(crate) fn list_kept_paths(
         &self,
         table: &QualifiedName,
         column: &MaskedColumn,
-    ) -> Vec<(String, &'static str)> {
+    ) -> Vec<(String, Rule, &'static str)> {
         if names::is_private(&column.name) {
             return Vec::new();
         }
@@ -75,7 +75,9 @@ impl Guesser<'_> {
                     step.contains(['.', ' ']) || is_data(step) || names::is_private(step)
                 });
             match self.judge_values(&place, &values) {
-                Treatment::Keep(reason) if can_be_named => Some((path.join("."), reason)),
+                Treatment::Keep(reason) if can_be_named => {
+                    Some((path.join("."), choose_keeping(&values), reason))
+                }
                 _ => None,
             }
         };

@@ -2,9 +2,11 @@
 
 use std::collections::HashSet;
 
-use super::{Guesser, names, shapes};
+use super::{Guesser, names};
 use crate::column_type::ValueType;
+use crate::rules::Rule;
 use crate::samples::SampledValue;
+use crate::shapes;
 use crate::tables::MaskedColumn;
 use crate::values::is_json;
 use crate::words::{contains, ends_with, is_people_table, is_secret_column, split_words};
@@ -27,6 +29,16 @@ const EPOCH_SECONDS: std::ops::Range<i64> = 1_000_000_000..2_500_000_000;
 pub(super) enum Treatment {
     Keep(&'static str),
     Mask(&'static str),
+}
+
+/// Returns the rule for values that are kept. Later rows may have free text where the sample has only codes.
+pub(super) fn choose_keeping(values: &[SampledValue<'_>]) -> Rule {
+    let is_constant = |value: &SampledValue<'_>| matches!(value, SampledValue::Text(text) if shapes::is_constant(text));
+    if values.iter().all(is_constant) {
+        Rule::Codes
+    } else {
+        Rule::Keep
+    }
 }
 
 /// Where some values stand.

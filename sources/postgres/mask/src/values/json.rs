@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use super::{ValueMasker, forms, letters, numbers};
 use crate::constants::print_jsonb;
 use crate::rules::Rule;
+use crate::shapes::is_constant;
 
 /// The step of a path that stands for every key.
 pub(crate) const ANY_KEY: &str = "*";
@@ -34,6 +35,14 @@ static NO_PATHS: JsonMask = JsonMask {
 };
 
 impl JsonMask {
+    /// Returns the mask that has one rule for all places.
+    pub(crate) fn of(rule: Rule) -> Self {
+        Self {
+            rule: Some(rule),
+            ..Self::default()
+        }
+    }
+
     /// Returns the place of a path, and makes it if it is new.
     pub(crate) fn add_path<'a>(&mut self, steps: impl IntoIterator<Item = &'a str>) -> &mut Self {
         let steps = steps.into_iter();
@@ -171,7 +180,7 @@ impl<'a> JsonWriter<'a> {
                 self.out.extend(print_jsonb(&constant).as_bytes());
             }
             // The text at a kept path may have become an object, with anything in it.
-            (b'{', Rule::Keep) => self.write_object(place, above, depth)?,
+            (b'{', Rule::Keep | Rule::Codes) => self.write_object(place, above, depth)?,
             (b'{', _) => self.write_object(place, rule, depth)?,
             (b'[', _) => {
                 self.copy_sign();
@@ -204,6 +213,8 @@ impl<'a> JsonWriter<'a> {
         let start = self.out.len();
         if *rule == Rule::Email {
             letters::write_address(&self.masker.scrambler, text, self.out);
+        } else if *rule == Rule::Codes && is_constant(text) {
+            self.out.extend(text.as_bytes());
         } else {
             self.masker.write_text(text, &NO_PATHS, self.out);
         }
