@@ -53,7 +53,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("DatabaseProtection", &[
         (NULL, "restorable_until recovery_point_seconds"),
         (ID_OR_NULL, "schedule follow_job"),
-        (SKIP, "lacks_point"),
+        (SKIP, "lacks_point awaits_log"),
     ]),
     ("Deletion", &[(NULL, "name")]),
     ("ExpiredChain", &[]),

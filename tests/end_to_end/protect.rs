@@ -25,6 +25,10 @@ struct Background<'a>(&'a TestDirectory);
 
 impl Drop for Background<'_> {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            let log = std::fs::read_to_string(self.0.path("one/holdfast.log"));
+            eprintln!("the cluster's log:\n{}", log.unwrap_or_default());
+        }
         let running = "grep -sqv '^[0-9]* ([^)]*) Z' /proc/$(cat one/holdfast.pid)/task/*/stat";
         let _ = type_line(
             self.0.root(),

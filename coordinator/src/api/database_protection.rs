@@ -126,6 +126,7 @@ impl PromiseJudge<'_> {
                 schedule: schedule.map_or(0, |schedule| schedule.id.0),
                 follow_job: self.promise.follower.map_or(0, |job| job.id().0),
                 lacks_point: is_log_current && age > recovery_point,
+                awaits_log: recovery_point.is_some() && !reach.has_log,
             });
         }
         databases

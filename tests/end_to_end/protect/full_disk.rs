@@ -18,6 +18,8 @@ fn the_follower_goes_on_and_the_channel_is_told() {
     let machine = Machine::new(&home, &collection);
     let receiver = Webhook::start(200);
     machine.protect_quickly(&shop.server, &format!("--notify {}", receiver.url()));
+    // A follower that has not begun by then could not get its lease.
+    machine.expect("find $C -name '*.hfl'", 0, ".hfl");
     let count = |status: &str| {
         let messages = receiver
             .accepted()

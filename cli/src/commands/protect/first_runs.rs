@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a problem may take to clear, because this command may just have removed its cause.
 const RECOVERY_TIME: Duration = Duration::from_secs(20);
-const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
+const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Prints a source's problems and returns its state. An old backup alone does not prove that the
 /// source is protected today.
@@ -36,6 +36,9 @@ pub(super) async fn check_health(
             SourceState::NeedsAttention => health.may_improve_soon(),
             _ => false,
         };
+        // Only its first segment shows that a follower works.
+        let is_scheduled = source.state != SourceState::Unscheduled;
+        let may_improve = may_improve || is_scheduled && awaits_log(&health, name);
         if !may_improve || clock.monotonic() > deadline {
             for problem in &source.problems {
                 context
@@ -49,6 +52,12 @@ pub(super) async fn check_health(
         }
         tokio::time::sleep(HEALTH_INTERVAL).await;
     }
+}
+
+fn awaits_log(health: &Health, name: &str) -> bool {
+    let own = health.sources.iter().filter(|source| source.name == name);
+    own.flat_map(|source| &source.databases)
+        .any(|database| database.awaits_log)
 }
 
 /// Returns a source's status, and counts the source as at risk if any object is unprotected. Either
