@@ -1,6 +1,6 @@
 //! The context that every command receives.
 
-use holdfast_client::GrpcClient;
+use holdfast_client::{ClientOptions, GrpcClient};
 use holdfast_env::Env;
 use holdfast_postgres_local::server_address::is_this_machine;
 use holdfast_types::{ErrorCode, Fault};
@@ -135,7 +135,14 @@ impl Context {
 
     /// Creates a client for the cluster.
     pub fn client(&self) -> Result<GrpcClient, Fault> {
-        self.connector.clone()?.client(&self.coordinators)
+        self.client_with(ClientOptions::default())
+    }
+
+    /// Like [`Self::client`], with other times to wait.
+    pub(crate) fn client_with(&self, options: ClientOptions) -> Result<GrpcClient, Fault> {
+        self.connector
+            .clone()?
+            .client_with(&self.coordinators, options)
     }
 
     /// Returns whether to work without a cluster. If none was named and none answers on this

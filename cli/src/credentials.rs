@@ -227,6 +227,15 @@ impl Connector {
 
     /// Returns a client. Connecting is lazy.
     pub(crate) fn client(&self, coordinators: &[String]) -> Result<GrpcClient, Fault> {
+        self.client_with(coordinators, ClientOptions::default())
+    }
+
+    /// Like [`Self::client`], with other times to wait.
+    pub(crate) fn client_with(
+        &self,
+        coordinators: &[String],
+        options: ClientOptions,
+    ) -> Result<GrpcClient, Fault> {
         let exposed = coordinators.iter().find(|address| !is_loopback(address));
         if let Some(address) = exposed
             && self.credentials.is_some()
@@ -243,7 +252,7 @@ impl Connector {
             credentials: self.credentials.clone(),
             // A busy machine may need seconds for a handshake.
             connect_timeout: std::time::Duration::from_secs(3),
-            ..ClientOptions::default()
+            ..options
         };
         GrpcClient::new(self.env.clone(), coordinators, options)
     }

@@ -18,7 +18,7 @@ use crate::protection_records::record_read;
 
 pub(crate) use schedulable::read_template;
 pub(crate) use server_address::{is_same_server, with_database_of};
-pub(crate) use sources::{identify, lost_passwords, read_source, source_view};
+pub(crate) use sources::{identify, read_source, source_view};
 pub(crate) use target::{read_target, wire_target};
 
 /// The maximum number of ids tried for one submission. Two taken ids in a row mean that the clock

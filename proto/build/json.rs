@@ -151,7 +151,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("Shortfall", &[]),
     ("Source", &[
         (NULL, "registered"),
-        (SKIP, "collections moved protection notes stored_bytes"),
+        (SKIP, "collections moved protection stored_bytes"),
         (SKIP, "databases clock_differences lost_commits"),
     ]),
     ("StoreResidency", &[(NULL, "tier")]),

@@ -3,6 +3,7 @@
 mod browser;
 mod continuous;
 mod fixture;
+mod forms;
 mod front_ends;
 mod guards;
 mod history;

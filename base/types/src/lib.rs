@@ -122,7 +122,7 @@ pub use loss::{LossAlarm, has_lost_most_rows};
 pub use lost_commits::LostCommits;
 pub use lsn::Lsn;
 pub use moved_database::MovedDatabase;
-pub use name_ending::with_ending;
+pub use name_ending::{MAX_IDENTIFIER_BYTES, with_ending};
 pub use name_pattern::NamePattern;
 pub use note_kind::NoteKind;
 pub use note_labels::{ACCESS, MAX_NOTE_BYTES, NEXT_STEP, OPEN_EARLY, write_time_note};

@@ -4,7 +4,7 @@ use crate::restore_spec::RestoreSpec;
 use crate::source::TableName;
 
 /// The maximum length of a PostgreSQL name, in bytes.
-const MAX_IDENTIFIER_BYTES: usize = 63;
+pub const MAX_IDENTIFIER_BYTES: usize = 63;
 
 /// Appends a suffix to a name, truncating the name if the result would be too long for PostgreSQL.
 #[must_use]

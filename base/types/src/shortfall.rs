@@ -29,6 +29,9 @@ impl Shortfall {
     /// The name that accepts the newest state of a database that was emptied or replaced.
     pub const EMPTIED: &str = "emptied";
 
+    /// The name that accepts a shorter retention, which removes backups at once.
+    pub const REMOVED_BACKUPS: &str = "removed-backups";
+
     /// Creates a shortfall with one name.
     pub fn new(
         name: impl Into<String>,

@@ -186,7 +186,8 @@ pub struct AlterScheduleArgs {
     /// server on a worker's machine
     #[arg(long, value_name = "SOURCE", group = "changes")]
     pub prove_into: Option<String>,
-    /// Go on in spite of a shortfall: unlimited-wal, if the server cannot limit the WAL that a slot keeps
+    /// Go on in spite of a shortfall: unlimited-wal, if the server cannot limit the WAL that a slot keeps;
+    /// removed-backups, if a shorter retention removes some
     #[arg(long, value_name = "NAME")]
     pub accept: Vec<String>,
     // The complete set of keys for future chains. Incrementals continue the existing chain.

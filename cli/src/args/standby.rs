@@ -34,7 +34,7 @@ pub enum StandbyCommand {
         /// The chain, if the state is not in the newest one
         #[arg(long, default_value = "LATEST")]
         subdir: String,
-        /// Go on in spite of a shortfall, by the name that the refusal gives it; old-open makes a drill
+        /// Go on in spite of a shortfall, by the name that the refusal gives it; old-open makes a rehearsal
         #[arg(long, value_name = "NAME")]
         accept: Vec<String>,
         #[command(flatten)]

@@ -10,14 +10,9 @@ fn now() -> Timestamp {
     SystemClock::new().now()
 }
 
-/// Parses an as-of time. A time of day means its most recent occurrence.
+/// Parses an as-of time in this machine's zone.
 pub(super) fn as_of(text: &str) -> Result<AsOf, Fault> {
-    let zone = Zone::of_machine();
-    let now = now();
-    match zone.last_shown(text, now)? {
-        Some(time) => Ok(AsOf::Time(time)),
-        None => zone.as_of(text, now),
-    }
+    Zone::of_machine().as_of(text, now())
 }
 
 /// The argument of `restore --as-of`.

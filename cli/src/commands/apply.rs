@@ -10,6 +10,9 @@ use crate::exit::Exit;
 use crate::fleet::{Change, Declaration, FleetPlan, Step, form_cluster, write_fleet_file};
 use crate::output::printable_lines;
 
+/// One mistake in a generated file may be in each of its entries.
+const MAX_SHOWN_FAULTS: usize = 50;
+
 pub(super) async fn run(context: &Context, arguments: ApplyArgs) -> Result<Exit, Fault> {
     let fleet = match Box::pin(Declaration::read(&context.env, &arguments.file)).await {
         Ok(fleet) => fleet,
@@ -19,7 +22,7 @@ pub(super) async fn run(context: &Context, arguments: ApplyArgs) -> Result<Exit,
     if arguments.init {
         Box::pin(form_cluster(context, &api, &fleet)).await?;
     }
-    let plan = Box::pin(FleetPlan::make(&api, &fleet, arguments.prune)).await?;
+    let mut plan = Box::pin(FleetPlan::make(&api, &fleet, arguments.prune)).await?;
     if !plan.faults.is_empty() {
         return Ok(refuse(context, &plan.faults));
     }
@@ -33,7 +36,9 @@ pub(super) async fn run(context: &Context, arguments: ApplyArgs) -> Result<Exit,
     if arguments.check {
         return Ok(Exit::Problems);
     }
-    if !arguments.yes {
+    if arguments.yes {
+        plan.steps.iter_mut().for_each(Step::accept_removals);
+    } else {
         context.require_confirmation("Apply these changes?").await?;
     }
     Box::pin(take_steps(context, &api, &plan.steps)).await
@@ -48,8 +53,12 @@ pub(super) async fn print_fleet(context: &Context) -> Result<Exit, Fault> {
 }
 
 fn refuse(context: &Context, faults: &[Fault]) -> Exit {
-    for fault in faults {
+    for fault in faults.iter().take(MAX_SHOWN_FAULTS) {
         context.output.error(fault);
+    }
+    if faults.len() > MAX_SHOWN_FAULTS {
+        let others = count_of(faults.len() - MAX_SHOWN_FAULTS, "more mistake");
+        context.output.note(format!("and {others}"));
     }
     context.output.note("nothing was changed");
     faults.first().map_or(Exit::Failed, Exit::of)

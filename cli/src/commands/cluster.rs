@@ -118,7 +118,7 @@ async fn make_key(context: &Context, path: String) -> Result<Exit, Fault> {
 
 pub(super) async fn status(context: &Context) -> Result<Exit, Fault> {
     let health = Health::ask(&context.client()?, v1::ListJobsRequest::default()).await?;
-    let view = StatusView::new(health, context.env.clock.now());
+    let view = StatusView::new(health, context.env.clock.now(), !context.output.is_json());
     context.output.result(&view, || view.text());
     Ok(Exit::Ok)
 }

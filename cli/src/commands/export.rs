@@ -4,6 +4,7 @@ use futures::TryStreamExt;
 use holdfast_postgres_local::{Contents, ScratchDatabase};
 use holdfast_source::Exporter;
 use holdfast_types::{ArchiveFormat, Digest, ExportPart, Fault};
+use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::path::Path;
 
@@ -196,6 +197,10 @@ async fn write_csv(
         ))
         .hint("select the rows with `holdfast query --format csv`"));
     }
+    let mut namesakes: BTreeMap<String, usize> = BTreeMap::new();
+    for table in &tables {
+        *namesakes.entry(table.name.to_lowercase()).or_default() += 1;
+    }
     for table in tables {
         let mut result = SpooledResult::create()?;
         scratch
@@ -203,7 +208,10 @@ async fn write_csv(
             .await
             .map_err(|fault| fault.context(format!("table {}", table.name)))?;
         if is_directory {
-            output.begin_file(&name_csv_file(&table.name)).await?;
+            let has_namesake = namesakes[&table.name.to_lowercase()] > 1;
+            output
+                .begin_file(&name_csv_file(&table.name, has_namesake))
+                .await?;
         }
         output
             .write_with(move |file| result.print(style, file))
@@ -213,8 +221,8 @@ async fn write_csv(
 }
 
 /// Returns the name of a table's CSV file. The name needs no shell quoting, and is unique even on a
-/// file system that ignores case.
-fn name_csv_file(table: &str) -> String {
+/// file system that ignores case. `has_namesake` says whether another table differs only in case.
+fn name_csv_file(table: &str, has_namesake: bool) -> String {
     let is_plain = |character: char| character.is_alphanumeric() || "_.".contains(character);
     let mut name = table
         .replace(|character| !is_plain(character), "_")
@@ -223,7 +231,10 @@ fn name_csv_file(table: &str) -> String {
     while name.len() > MAX_NAME_BYTES {
         name.pop();
     }
-    if name != table.to_lowercase() || name != table || name.matches('.').count() > 1 {
+    if has_namesake && name != table.to_lowercase()
+        || name != table
+        || name.matches('.').count() > 1
+    {
         name += &format!("-{:.8}", Digest::of(table.as_bytes()).to_string());
     }
     name + ".csv"
@@ -235,16 +246,16 @@ mod tests {
 
     #[test]
     fn no_table_chooses_the_place_of_its_file() {
-        assert_eq!(name_csv_file("public.größe"), "public.größe.csv");
+        assert_eq!(name_csv_file("public.Größe", false), "public.Größe.csv");
         for table in ["../../etc.passwd", "-rf.$(x)", "public.Orders"] {
-            let name = name_csv_file(table);
+            let name = name_csv_file(table, true);
             assert!(
                 !name.contains(['/', '$']) && !name.starts_with(['.', '-']),
                 "{name}"
             );
             assert_ne!(
                 name.to_lowercase(),
-                name_csv_file(&table.replace(['/', '$', 'O'], "o"))
+                name_csv_file(&table.replace(['/', '$', 'O'], "o"), true)
             );
         }
     }

@@ -1,19 +1,27 @@
 //! `holdfast health`.
 
-use holdfast_client::{ControlApi, Health, Level, v1};
+use holdfast_client::{ClientOptions, ControlApi, Health, Level, v1};
 use holdfast_types::Fault;
+use std::time::Duration;
 
 use crate::args::HealthArgs;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::views::HealthView;
 
+/// A monitor must hear of a frozen coordinator before it gives up itself.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+
 pub(super) async fn run(context: &Context, arguments: HealthArgs) -> Result<Exit, Fault> {
-    let api = context.client()?;
     if let Some((warning, until)) = arguments.acknowledge.zip(arguments.until) {
-        return acknowledge(context, &api, warning, until).await;
+        return acknowledge(context, &context.client()?, warning, until).await;
     }
-    let asked = Health::ask_patiently(&api).await;
+    let impatient = ClientOptions {
+        call_timeout: CALL_TIMEOUT,
+        patience: CALL_TIMEOUT,
+        ..ClientOptions::default()
+    };
+    let asked = Health::ask_patiently(&context.client_with(impatient)?).await;
     let mut health = match asked {
         Ok(health) => health,
         Err(fault) if arguments.nagios => {
@@ -31,6 +39,9 @@ pub(super) async fn run(context: &Context, arguments: HealthArgs) -> Result<Exit
         keep_sources(&mut health, &arguments.sources)?;
         let own = health.problems(now, arguments.max_age);
         problems.retain(|problem| own.contains(problem));
+    }
+    if !context.output.is_json() && !arguments.ids && !arguments.nagios {
+        health.show_labels(&mut problems);
     }
     let worst = problems.iter().map(|problem| problem.level).max();
     let mut view = HealthView::new(&health.sources, problems, now);

@@ -290,9 +290,6 @@ fn limited(member: v1::Member, limits: &LimitArgs) -> v1::Member {
 }
 
 fn show(context: &Context, source: v1::Source) {
-    for note in &source.notes {
-        context.output.note(note);
-    }
     let view = SourceView::from(source);
     context.output.result(&view, || view.text());
 }

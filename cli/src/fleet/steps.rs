@@ -111,6 +111,13 @@ impl Step {
         })
     }
 
+    /// Lets a shorter retention remove backups, for a user who wants no questions.
+    pub(crate) fn accept_removals(&mut self) {
+        if let Call::UpdateSchedule(update) = &mut self.call {
+            update.accept.push(Shortfall::REMOVED_BACKUPS.to_owned());
+        }
+    }
+
     /// Returns the step that undoes this step. Only an addition that starts no work can be undone.
     pub(crate) fn reverse(&self) -> Option<Self> {
         let call = match &self.call {

@@ -22,15 +22,24 @@ impl OwnCluster {
         if !super::can_write_in(directory) {
             return Ok(());
         }
+        // The audit log shows the name. A profile that was deleted may have left its token behind.
+        let api = own.client()?;
+        let name = format!("{ADMIN}-cli");
+        let is_taken = api
+            .list_tokens()
+            .await?
+            .tokens
+            .iter()
+            .any(|token| token.name == name);
         let request = v1::CreateTokenRequest {
-            name: String::new(),
+            name: if is_taken { String::new() } else { name },
             roles: vec![v1::RoleGrant {
                 role: "admin".to_owned(),
                 source: String::new(),
             }],
             lifetime_ms: TOKEN_MS,
         };
-        let created = own.client()?.create_token(request).await?;
+        let created = api.create_token(request).await?;
         let profile = Profile {
             coordinators: vec![self.listen.clone()],
             user: ADMIN.to_owned(),

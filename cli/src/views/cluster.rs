@@ -136,11 +136,14 @@ pub(crate) struct StatusView {
 }
 
 impl StatusView {
-    pub(crate) fn new(health: Health, now: Timestamp) -> Self {
-        let problems = health.problems(now, None).into_iter();
+    pub(crate) fn new(health: Health, now: Timestamp, has_labels: bool) -> Self {
+        let mut problems = health.problems(now, None);
+        if has_labels {
+            health.show_labels(&mut problems);
+        }
         Self {
             sources: ProtectionView::of(&health.sources, now),
-            problems: problems.map(ProblemView::from).collect(),
+            problems: problems.into_iter().map(ProblemView::from).collect(),
             status: health.status,
         }
     }
@@ -270,7 +273,7 @@ mod tests {
         };
         let now = "2026-12-23T12:00:00Z".parse().expect("a time");
         assert_eq!(
-            StatusView::new(health, now).text(),
+            StatusView::new(health, now, true).text(),
             "\
 cluster:      ab
 leader:       1 at a:1
@@ -299,7 +302,7 @@ warning: worker w2 is missing, since 2026-12-23T11:00:00Z
         for (starting, expected) in [(true, "starting"), (false, "run `holdfast init`")] {
             let mut health = Health::default();
             health.status.starting = starting;
-            let text = StatusView::new(health, Timestamp::from_micros(0)).text();
+            let text = StatusView::new(health, Timestamp::from_micros(0), true).text();
             assert!(text.contains(expected), "{text}");
             assert_eq!(text.contains("init"), !starting, "{text}");
         }

@@ -53,7 +53,7 @@ fn documents(id: u64) -> Value {
         status,
         ..Default::default()
     };
-    let mut status = json!(StatusView::new(health, Timestamp::from_micros(0)));
+    let mut status = json!(StatusView::new(health, Timestamp::from_micros(0), false));
     // Their wording may change.
     status["problems"] = json!([]);
     let schedule = v1::Schedule {

@@ -61,19 +61,10 @@ impl Coordinator {
             .core()
             .replica
             .read(|ledger| ledger.source(&name).cloned());
-        let members = request.members.iter();
-        let keeping: Vec<String> = members
-            .filter(|member| !member.clear_password)
-            .map(|member| member.name.clone())
-            .collect();
         let change = |source: SourceRecord| Action::UpdateSource {
             source,
             track_moves: true,
         };
-        let mut view = self.change_source(request, before.as_ref(), change).await?;
-        if let Some(before) = &before {
-            view.notes = submit::lost_passwords(before, &keeping, &view);
-        }
-        Ok(view)
+        self.change_source(request, before.as_ref(), change).await
     }
 }

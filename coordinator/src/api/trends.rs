@@ -17,13 +17,17 @@ const OVERLAP: Millis = Millis(120_000);
 /// The longest acknowledgement.
 const MAX_ACKNOWLEDGED: Millis = Millis(366 * DAY.0);
 
+fn find_day(time: Timestamp) -> Timestamp {
+    Timestamp::from_millis(time.as_millis() / DAY.0 * DAY.0)
+}
+
 /// Returns today's figures of each source that has a backup, as far as the ledger shows them now.
 pub(crate) fn sample_trends(
     ledger: &Ledger,
     key: &ClusterKey,
     now: Timestamp,
 ) -> BTreeMap<SourceName, TrendDay> {
-    let day = Timestamp::from_millis(now.as_millis() / DAY.0 * DAY.0);
+    let day = find_day(now);
     let begin = |source: v1::Source| {
         let (name, none): (SourceName, _) = (source.name.parse().ok()?, Millis(0));
         let lag = now.since(protected_until(&source)?);
@@ -100,6 +104,14 @@ pub(super) async fn list(
             days.get(&today.day).unwrap_or(&today).merged(&today),
         );
     }
+    // The minutes have more samples than the days, and a day's figure must not be below theirs.
+    let minutes = core.lags.list(&source);
+    for minute in &minutes {
+        let start = minute.minute.parse().map(find_day);
+        if let Some(day) = start.ok().and_then(|start| days.get_mut(&start)) {
+            day.lag = day.lag.max(Millis(minute.lag_ms));
+        }
+    }
     let view = |day: TrendDay| v1::TrendDay {
         day: day.day.to_string(),
         stored_bytes: day.stored.0,
@@ -110,7 +122,7 @@ pub(super) async fn list(
     };
     Ok(v1::ListTrendsResponse {
         days: days.into_values().map(view).collect(),
-        minutes: core.lags.list(&source),
+        minutes,
     })
 }
 

@@ -39,7 +39,7 @@ pub(crate) use self::lineage::lineage_of_schedule;
 pub(crate) use self::pins::pin;
 use self::proof::{Prover, keep_unreplaced};
 use self::rule::ExpiryRule;
-pub(crate) use self::schedules::{ExpiryOutcome, due_expiries, expire_copy};
+pub(crate) use self::schedules::{ExpiryOutcome, due_expiries, expire_copy, find_removals};
 pub(crate) use self::succession::{
     EarlierChains, find_taken_up, open_collection, read_retention, record_retention,
 };

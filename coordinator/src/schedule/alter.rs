@@ -6,7 +6,7 @@ use holdfast_ledger::{Action, Ledger, RestoreTestChange, ScheduleRecord};
 use holdfast_proto::v1;
 use holdfast_types::{
     Cadence, CopyChange, ErrorCode, Fault, KeepChange, Locality, Pairing, ScheduleChange,
-    ScheduleId, ScheduledLayer, Timestamp,
+    ScheduleId, ScheduledLayer, Timestamp, check_shortfalls,
 };
 
 use super::create::{next_of, read_keep};
@@ -17,7 +17,7 @@ use crate::Coordinator;
 use crate::access::call;
 use crate::encryption::for_schedule;
 use crate::jobs::copy::settings;
-use crate::jobs::expiry::record_retention;
+use crate::jobs::expiry::{find_removals, record_retention};
 use crate::jobs::refresh::check_refresh;
 use crate::jobs::restore_test::RestoreTestOptions;
 use crate::submit;
@@ -159,6 +159,11 @@ pub(crate) async fn alter(
                 test.as_ref(),
             )
         })?;
+    }
+    // After a move, the backups stay where they are.
+    if keep != KeepChange::default() && change.collection.is_none() {
+        let removals = Box::pin(find_removals(core, &full, keep)).await;
+        check_shortfalls(removals.as_slice(), &request.accept)?;
     }
     // A batch would change the retention even if the rest were refused.
     let mut steps = Vec::new();

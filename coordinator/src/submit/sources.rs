@@ -6,7 +6,6 @@ use holdfast_proto::v1;
 use holdfast_types::{
     AddressSyntax, ClusterId, Fault, LoginMethod, LoginStrength, MemberLimits, MemberName,
     MemberRecord, ReplicaRecord, SealedBytes, SourceKind, SourceName, SourceRecord, Timestamp,
-    name_server,
 };
 use std::ops::RangeInclusive;
 
@@ -275,7 +274,7 @@ struct PasswordRequest<'a> {
 }
 
 /// Validates an address, and returns its encrypted password. If none is given, keeps the one that is
-/// `stored` for an address with the same server and role.
+/// `stored` for an address with the same server and role, and refuses another.
 fn seal_password(
     request: &PasswordRequest<'_>,
     stored: Option<(&str, &SealedBytes)>,
@@ -301,7 +300,11 @@ fn seal_password(
             let opened = key.open_secret(address, sealed)?;
             Ok(Some(key.seal_secret(request.address, &opened)))
         }
-        _ => Ok(None),
+        Some(_) => Err(
+            Fault::invalid("the stored password never goes to another server or role")
+                .hint("give the password again, or use --clear-passwords if none is needed"),
+        ),
+        None => Ok(None),
     }
 }
 
@@ -336,30 +339,7 @@ pub(crate) fn source_view(source: &SourceRecord) -> v1::Source {
         collections: Vec::new(),
         registered: source.registered_at.to_string(),
         protection: Vec::new(),
-        notes: Vec::new(),
     }
-}
-
-/// Returns a note for each member that lost its password although the request did not clear it.
-pub(crate) fn lost_passwords(
-    before: &SourceRecord,
-    keeping: &[String],
-    after: &v1::Source,
-) -> Vec<String> {
-    let had = |name: &str| {
-        let mut members = before.members.iter();
-        members.any(|member| member.name.as_str() == name && member.secret.is_some())
-    };
-    let members = after.members.iter();
-    members
-        .filter(|member| !member.has_password && keeping.contains(&member.name))
-        .filter(|member| had(&member.name))
-        .map(|member| {
-            format!(
-                "{} has no password now, because the new address names another server or role; to store a password, set PGPASSWORD and run `holdfast source update`", name_server(member.name.as_str())
-            )
-        })
-        .collect()
 }
 
 /// Returns the cluster's id and the record of a source.
@@ -609,7 +589,11 @@ mod tests {
             "postgres://app@db:5433/shop?host=evil",
             "postgres://app@db:5433/shop?hostaddr=10.0.0.66",
         ] {
-            assert_eq!(after(member("a", other)), None, "{other}");
+            let refused = read("postgres", vec![member("a", other)], Some(&before));
+            assert!(
+                refused.is_err_and(|fault| fault.message.contains("stored password")),
+                "{other}"
+            );
         }
         assert_eq!(after(member("b", address)), None, "another member");
         assert_eq!(after(with_password(address, "new")), Some("new".to_owned()));
@@ -618,18 +602,6 @@ mod tests {
             ..member("a", address)
         };
         assert_eq!(after(cleared), None);
-        let other = member("a", "postgres://app@new:5433/shop");
-        let moved = read("postgres", vec![other], Some(&before)).expect("legal");
-        let notes =
-            |keeping: &[String], after: &v1::Source| lost_passwords(&before, keeping, after);
-        let kept = ["a".to_owned()];
-        let told = notes(&kept, &source_view(&moved));
-        assert!(
-            told[0].starts_with("server a has no password now"),
-            "{told:?}"
-        );
-        assert_eq!(notes(&[], &source_view(&moved)).len(), 0, "it was cleared");
-        assert_eq!(notes(&kept, &source_view(&before)).len(), 0);
         // An unchanged registration gives an equal record, so nothing is proposed twice.
         let again = read("postgres", vec![member("a", address)], Some(&before));
         assert_eq!(again, Ok(before));
@@ -658,8 +630,8 @@ mod tests {
         };
         assert_eq!(update(None), Some(replica));
         assert_eq!(update(Some("")), None);
-        let moved = update(Some("postgres://backup@other/shop"));
-        assert_eq!(moved.expect("a replica").secret, None);
+        let moved = register(Some("postgres://backup@other/shop"), "", Some(&first));
+        moved.expect_err("it needs the password again");
 
         let exposed = format!("postgres://backup:{CANARY}@replica/shop");
         let fault = register(Some(&exposed), "", None).expect_err("a password in an address");

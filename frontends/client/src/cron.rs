@@ -65,6 +65,12 @@ impl Cron {
         self.zone.as_ref().map_or("", |(name, _)| name)
     }
 
+    /// Returns the cadence as it was written, without its time zone.
+    #[must_use]
+    pub fn without_zone(&self) -> &str {
+        &self.text
+    }
+
     /// Returns its time zone.
     #[must_use]
     pub fn zone(&self) -> Zone {

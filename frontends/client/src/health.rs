@@ -46,6 +46,7 @@ pub use self::protection::{
 pub use self::source_status::{HealthBySource, RestoreTestState, SourceState, SourceStatus};
 pub use self::standbys::describe_standby_problem;
 use crate::ControlApi;
+use crate::schedule_names::show_labels;
 
 /// The timeout for listing sources, schedules and jobs. A cluster that has just lost its leader is
 /// shown without them.
@@ -187,6 +188,16 @@ impl Health {
         problems.retain(|problem| self.acknowledged_until(problem, now).is_none());
         problems.sort_by_key(|problem| std::cmp::Reverse(problem.level));
         problems
+    }
+
+    /// Rewords some problems for people, with the labels of schedules. That changes their ids.
+    pub fn show_labels(&self, problems: &mut Vec<Problem>) {
+        for problem in problems.iter_mut() {
+            problem.what = show_labels(&self.schedules, &problem.what);
+            problem.remedy = show_labels(&self.schedules, &problem.remedy);
+        }
+        // Both schedules of a pair have one label.
+        problems.dedup_by(|one, other| (&one.what, &one.remedy) == (&other.what, &other.remedy));
     }
 
     fn evaluate(&self, now: Timestamp, max_age: Option<Millis>) -> Problems {

@@ -54,6 +54,30 @@ pub fn schedule_to_run(pair: &[v1::Schedule]) -> Option<&v1::Schedule> {
         .or(pair.first())
 }
 
+/// Names schedules in a message by their labels, wherever a label means the same as the number.
+pub(crate) fn show_labels(all: &[v1::Schedule], text: &str) -> String {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "_-.".contains(letter);
+    let mut shown = text.to_owned();
+    for schedule in all {
+        let (id, label) = (schedule.id.to_string(), &schedule.label);
+        if !text.contains(&id)
+            || !label.starts_with(char::is_alphabetic)
+            || !label.chars().all(is_plain)
+        {
+            continue;
+        }
+        let Ok(pair) = find_schedules(all.to_vec(), label) else {
+            continue;
+        };
+        let runs_other = schedule_to_run(&pair).is_some_and(|own| own.id != schedule.id);
+        shown = shown.replace(&format!("{id} ({label})"), label);
+        if !(runs_other && text.contains(&format!("schedule run {id}"))) {
+            shown = shown.replace(&id, label);
+        }
+    }
+    shown
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

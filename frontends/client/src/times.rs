@@ -10,12 +10,16 @@ const MICROS_DIGITS: usize = 16;
 const NANOS_DIGITS: usize = 19;
 
 impl Zone {
-    /// Parses the argument of `AS OF`: a time, a time ago, an exact position, or a PostgreSQL LSN.
+    /// Parses the argument of `AS OF`: a time, a time ago, an exact position, or a PostgreSQL LSN. A time of day means
+    /// its most recent occurrence.
     ///
     /// # Errors
     /// `InvalidArgument` if the text is none of these, is not in the past, or is ambiguous.
     pub fn as_of(&self, text: &str, now: Timestamp) -> Result<AsOf, Fault> {
         let text = tidy(text);
+        if let Some(time) = self.last_shown(&text, now)? {
+            return Ok(AsOf::Time(time));
+        }
         if let Some(position) = position(&text) {
             return Ok(position);
         }
@@ -143,6 +147,7 @@ mod tests {
             ("now", "-0ms"),
             ("10 minutes ago", "-600000ms"),
             ("yesterday 18:00", "2026-12-21T18:00:00Z"),
+            ("14:30", "2026-12-21T14:30:00Z"),
             ("2026-11-23 19:08:00", "2026-11-23T19:08:00Z"),
             ("2026-11-23", "2026-11-23T00:00:00Z"),
             ("1763924880500000", "1763924880500000.0000000000"),

@@ -97,7 +97,7 @@ impl Zone {
 
     /// Parses a date with a time of day, or a date alone, which means the start of that day. An
     /// offset or a zone name may follow, and this zone is the default. Also accepts `now`, `10
-    /// minutes ago` and `yesterday 18:00`. Returns `None` if the text is not a time, or is
+    /// minutes ago`, `yesterday 18:00`, and `22 Dec, 06:00:00` as the console prints it. Returns `None` if the text is not a time, or is
     /// before 1970.
     ///
     /// # Errors
@@ -150,7 +150,11 @@ impl Zone {
     ///
     /// # Errors
     /// As [`Self::read`].
-    pub fn last_shown(&self, text: &str, now: Timestamp) -> Result<Option<Timestamp>, Fault> {
+    pub(crate) fn last_shown(
+        &self,
+        text: &str,
+        now: Timestamp,
+    ) -> Result<Option<Timestamp>, Fault> {
         let text = tidy(text);
         let is_of_clock = |letter: char| letter.is_ascii_digit() || ":.".contains(letter);
         if !text.contains(':') || !text.chars().all(is_of_clock) {
@@ -165,7 +169,7 @@ impl Zone {
         Ok(None)
     }
 
-    /// Replaces `today`, `yesterday` or `tomorrow` with a date.
+    /// Replaces `today`, `yesterday`, `tomorrow` or a day with the name of its month with a date.
     fn with_date(&self, text: &str, now: Timestamp) -> String {
         let (word, rest) = text.split_once(' ').unwrap_or((text, ""));
         let today = self.0.to_datetime(calendar(now)).date();
@@ -173,7 +177,7 @@ impl Zone {
             "today" => Ok(today),
             "yesterday" => today.yesterday(),
             "tomorrow" => today.tomorrow(),
-            _ => return text.to_owned(),
+            _ => return with_named_month(text, today).unwrap_or_else(|| text.to_owned()),
         };
         match date {
             Ok(date) => format!("{date} {rest}").trim_end().to_owned(),
@@ -207,6 +211,22 @@ impl Zone {
         ))
         .hint(format!("write {}", times.join(" or "))))
     }
+}
+
+/// Rewrites `22 Dec 2026, 06:00`. Without a year, it means the last such day.
+fn with_named_month(text: &str, today: Date) -> Option<String> {
+    let text = text.replace(',', " ");
+    let mut words = text.split_whitespace().peekable();
+    let (day, month) = (words.next()?, words.next()?.get(..3)?);
+    let in_year = |year: &str| Date::strptime("%d %b %Y", format!("{day} {month} {year}")).ok();
+    let date = match words.next_if(|word| !word.contains(':')) {
+        Some(year) => in_year(year)?,
+        None => [today.year(), today.year() - 1]
+            .into_iter()
+            .filter_map(|year| in_year(&year.to_string()))
+            .find(|date| *date <= today)?,
+    };
+    Some(words.fold(date.to_string(), |text, word| format!("{text} {word}")))
 }
 
 /// Parses the zone name after a time. Abbreviations are rejected: people also write `CET` in
@@ -319,6 +339,11 @@ mod tests {
                 "2026-12-22 12:00:00+01",
             ),
             ("2026-12-22", "2026-12-22 00:00:00+01"),
+            ("21 Dec, 18:00:05", "2026-12-21 18:00:05+01"),
+            ("24 Dec, 18:00", "2025-12-24 18:00:00+01"),
+            ("5 Sept 2026, 06:00:00", "2026-09-05 06:00:00+02"),
+            ("5 July 2026", "2026-07-05 00:00:00+02"),
+            ("2 d 4 h ago", "2026-12-20 02:30:00+01"),
             ("NOW", "2026-12-22 06:30:00+01"),
             ("10 Minutes ago", "2026-12-22 06:20:00+01"),
             ("yesterday 18:00", "2026-12-21 18:00:00+01"),

@@ -3,6 +3,7 @@
 (() => {
   const REFRESH_MS = 3000;
   const TIMEOUT_MS = 10000;
+  const REFUSAL = "[role=alert]:has(> .callout.bad)";
   const root = document.documentElement;
   root.classList.add("js");
 
@@ -23,7 +24,7 @@
       if (old.nodeValue !== fresh.nodeValue && !isSelected(old)) old.nodeValue = fresh.nodeValue;
       return;
     }
-    if (old.hasAttribute("data-keep")) return;
+    if (old.matches("[data-keep], form[aria-busy], form:has(.refusal)")) return;
     for (const name of new Set([...old.getAttributeNames(), ...fresh.getAttributeNames()])) {
       const value = fresh.getAttribute(name);
       // The reader decides which details are open.
@@ -189,6 +190,74 @@
     clearTimeout(typing);
     if (form?.hasAttribute("data-instant")) typing = setTimeout(search, 150, form);
     if (form?.hasAttribute("data-preview")) typing = setTimeout(preview, 400, form);
+  });
+
+  // Sending. A refused form stays as it is, with its secrets, and shows the error.
+
+  // Shows an error below the field whose value it quotes, or else at the top of the form.
+  function showRefusal(form, alert) {
+    form.querySelector(".refusal")?.remove();
+    for (const field of form.querySelectorAll("[aria-invalid]")) field.removeAttribute("aria-invalid");
+    const message = alert.querySelector("strong")?.textContent ?? "";
+    const isQuoted = ({ value }) => value.trim() && message.includes(`"${value.trim()}"`);
+    const field = [...form.querySelectorAll("input:not([type=hidden], [type=checkbox]), textarea")].find(isQuoted);
+    alert.classList.add("refusal");
+    if (field) {
+      field.setAttribute("aria-invalid", "true");
+      (field.closest(".fields") ?? field.closest(".field") ?? field).after(alert);
+      field.focus();
+    } else {
+      form.prepend(alert);
+    }
+    alert.scrollIntoView({ block: "nearest" });
+  }
+
+  // Shows the page that answers a form. If that has the form again, the form gets its secrets back.
+  function showAnswer(form, page) {
+    const secrets = [...form.querySelectorAll("[type=password]")];
+    const main = document.getElementById("main");
+    main.replaceChildren(...page.getElementById("main").childNodes);
+    main.toggleAttribute("data-snapshot", true);
+    document.title = page.title;
+    const fresh = findForm(main, form);
+    for (const { name, value } of secrets) {
+      const field = fresh?.querySelector(`[type=password][name="${name}"]`);
+      if (field) field.value = value;
+    }
+    const alert = main.querySelector(REFUSAL);
+    if (fresh && alert) showRefusal(fresh, alert);
+  }
+
+  const findForm = (scope, form) =>
+    [...scope.querySelectorAll("form")].find((it) => it.getAttribute("action") === form.getAttribute("action"));
+
+  async function send(form, submitter) {
+    // The answer to the first click may be the only one with a secret.
+    if (form.hasAttribute("aria-busy")) return;
+    form.setAttribute("aria-busy", "true");
+    try {
+      const body = new URLSearchParams(new FormData(form, submitter));
+      const [response, page] = await load(form.getAttribute("action"), { method: "POST", body });
+      if (response.redirected) return location.assign(response.url);
+      if (response.ok || findForm(page, form)) showAnswer(form, page);
+      else showRefusal(form, page.querySelector(REFUSAL));
+    } catch {
+      const textContent = "The coordinator does not answer. The change may have happened: check before you repeat it.";
+      showRefusal(form, Object.assign(document.createElement("div"), { className: "callout bad", role: "alert", textContent }));
+    }
+    form.removeAttribute("aria-busy");
+  }
+
+  // The scripts of single pages go first.
+  addEventListener("submit", (event) => {
+    const form = event.target;
+    if (event.defaultPrevented || !form.matches("#main form[method=post]")) return;
+    event.preventDefault();
+    send(form, event.submitter);
+  });
+  document.addEventListener("holdfast:refused", ({ target, detail }) => showRefusal(target, detail));
+  addEventListener("pageshow", ({ persisted }) => {
+    if (persisted) for (const form of document.forms) form.removeAttribute("aria-busy");
   });
 
   // Buttons and keys.

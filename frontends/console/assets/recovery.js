@@ -97,13 +97,12 @@ async function loadContents(more) {
   if (byId("time").value === typed) byId("time").value = byId("instant").dataset.typed ?? "";
   if (form.querySelector("[data-needs-access]")) byId("access").open = true;
   filter();
-  remember();
   loadPlan();
   loadActivity();
   if (byId("objects").hasAttribute("data-unchecked")) checkServers(signal);
 }
 
-// The period of the chart of changes. `null`: it has none.
+// The period of the chart of changes, and the keys that opened it. `null`: it has none.
 let charted = null;
 
 // Draws the changes of the timeline's period above it, so that one axis serves both.
@@ -112,14 +111,15 @@ async function loadActivity() {
   const { from, to } = byId("timeline").dataset;
   if (!region || !from) return;
   const isNear = (time, other) => Math.abs(time - other) <= MAX_SHIFT * (to - from);
-  if (charted && isNear(from, charted.from) && isNear(to, charted.to)) return;
-  charted = { from, to };
+  const body = new URLSearchParams(["csrf", "passphrase", "kms"].map((name) => [name, field(name).value]));
+  if (charted?.keys === String(body) && isNear(from, charted.from) && isNear(to, charted.to)) return;
+  charted = { from, to, keys: String(body) };
   const signal = cancel("activity");
   const query = new URLSearchParams({ since: inFull(from), until: inFull(to) });
   region.setAttribute("aria-busy", "true");
   try {
     for (;;) {
-      const page = await load(`${region.dataset.load}?${query}`, { signal });
+      const page = await load(`${region.dataset.load}?${query}`, { method: "POST", body, signal });
       const waiting = page.querySelector("[data-continuation]");
       region.replaceChildren(...page.getElementById("activity").childNodes);
       if (!waiting) break;
@@ -165,7 +165,10 @@ function filter() {
 // Puts the choices into the address, so that the page can be reloaded and linked to.
 function remember() {
   const values = new FormData(form);
-  const pairs = ["track", "range", "at", "object", "older"].map((name) => [name, values.get(name)]);
+  // A shortfall is accepted anew each time.
+  const options = [...byId("how").querySelectorAll("[name]:not([name=accept], #plan *)")];
+  const names = options.filter((it) => it.selectedIndex !== 0).map((it) => it.name);
+  const pairs = ["track", "range", "at", "object", "older", "member", ...names].map((name) => [name, values.get(name)]);
   history.replaceState(null, "", `?${new URLSearchParams(pairs.filter(([, value]) => value))}`);
 }
 
@@ -179,7 +182,6 @@ function chooseObject(radio) {
   // What the page says about the chosen time depends on whether the chosen object is gone.
   const isExplained = radio.closest(".gone") || form.querySelector("[data-of-object]");
   if (isExplained || form.hasAttribute("aria-busy")) return loadContents();
-  remember();
   loadPlan();
 }
 
@@ -193,6 +195,7 @@ function discardPlan() {
 
 async function loadPlan() {
   const signal = discardPlan();
+  remember();
   const kind = field("as_of") && chosen()?.value.split(":")[0];
   for (const part of form.querySelectorAll("[data-for]")) {
     part.hidden = !part.dataset.for.split(" ").includes(kind);

@@ -26,7 +26,7 @@ use crate::ui;
 pub(crate) fn routes() -> Router {
     Router::new()
         .route("/sources/{name}/changes", get(show_list).post(show_list))
-        .route("/sources/{name}/activity", get(show_activity))
+        .route("/sources/{name}/activity", post(show_activity))
         .route("/sources/{name}/undo", get(show_plan).post(show_plan))
         .route("/sources/{name}/undo/apply", post(plan::apply))
 }

@@ -63,15 +63,19 @@ async fn a_server_is_set_up_and_changed_without_a_secret_coming_back() {
     for text in ["pg_read_all_data", "REPLICATION;", "CREATEDB;"] {
         assert!(missing.contains(text), "{text}: {missing}");
     }
-    ann.act(
-        "/sources/shop/servers",
-        &[
-            ("member", "main"),
-            ("address", &server.dsn("postgres")),
-            ("budget", "3"),
-        ],
-    )
-    .await;
+    let other_role = server.dsn("postgres");
+    let mut change = vec![
+        ("member", "main"),
+        ("address", &other_role),
+        ("budget", "3"),
+    ];
+    let refused = ann.post("/sources/shop/servers", &change).await;
+    assert!(
+        refused.html.contains("Remove the stored password"),
+        "{refused:?}"
+    );
+    change.push(("clear_password", "1"));
+    ann.act("/sources/shop/servers", &change).await;
     let servers = ann.read("/sources/shop/servers").await;
     assert!(
         servers.contains("Nothing is missing") && servers.contains("public.orders"),

@@ -165,7 +165,10 @@ pub(super) const COMMON_OPTIONS: &[(&str, &[CommonOption])] = &[
                 "--as-of TIME",
                 "stop at this time; default: the last commit",
             ),
-            ("--accept old-open", "a drill: leave the old database open"),
+            (
+                "--accept old-open",
+                "a rehearsal: leave the old database open",
+            ),
             PASSPHRASE,
         ],
     ),

@@ -4,7 +4,7 @@ use holdfast_client::schedule_settings::plan_update;
 use holdfast_client::setup::ExistingBackups;
 use holdfast_client::{ControlApi, find_schedules, has_recovery_point, v1};
 use holdfast_postgres_local::server_address::is_same_login;
-use holdfast_types::Fault;
+use holdfast_types::{Fault, Shortfall};
 
 use super::limits::{ServerLimits, find_source};
 use super::plan::ProtectPlan;
@@ -226,7 +226,10 @@ pub(super) async fn change(
             "run `holdfast unprotect {name}`, and then this command again"
         )));
     }
-    let (mut changes, update) = plan_changes(api, plan).await?;
+    let (mut changes, mut update) = plan_changes(api, plan).await?;
+    if arguments.yes {
+        update.accept.push(Shortfall::REMOVED_BACKUPS.to_owned());
+    }
     let changes_schedule = !changes.is_empty();
     changes.extend(plan.limits.list_changes(&find_source(api, name).await?));
     if changes.is_empty() {

@@ -4,7 +4,8 @@ use holdfast_client::{Cron, Zone};
 use holdfast_keys::KeyRing;
 use holdfast_ledger::{Action, LastExpiry, Ledger, ScheduleRecord};
 use holdfast_types::{
-    ErrorCode, Fault, JobId, Keep, Millis, RequestKey, ScheduleId, ScheduledLayer, Timestamp,
+    ErrorCode, Fault, JobId, Keep, KeepChange, Millis, RequestKey, ScheduleId, ScheduledLayer,
+    Shortfall, Timestamp, count_of,
 };
 
 use super::decide::{Decision, KeepReason};
@@ -102,9 +103,7 @@ impl DueExpiry {
             Err(other) => return Ok(ExpiryCheck::Told(LastExpiry::Refused(kept_for_ever(other)))),
         };
         let template = &self.record.template;
-        let cluster_key = &core.config.cluster_key;
-        let (into, more) = written(cluster_key, &template.collection, &template.access)?;
-        let collection = Collection::to_read(core, &into, &more)?;
+        let collection = find_collection(core, &self.record)?;
         let now = core.now_for(&template.source);
         let order = ExpiryRequest {
             key: Some(key),
@@ -126,6 +125,74 @@ impl DueExpiry {
         });
         Ok(waits.map_or(ExpiryCheck::Told(LastExpiry::Nothing), ExpiryCheck::Waits))
     }
+}
+
+fn find_collection(core: &Core, schedule: &ScheduleRecord) -> Result<Collection, Fault> {
+    let template = &schedule.template;
+    let (into, more) = written(
+        &core.config.cluster_key,
+        &template.collection,
+        &template.access,
+    )?;
+    Collection::to_read(core, &into, &more)
+}
+
+/// Returns a shortfall if a changed retention would remove backups that the present one keeps.
+pub(crate) async fn find_removals(
+    core: &Core,
+    schedule: &ScheduleRecord,
+    change: KeepChange,
+) -> Option<Shortfall> {
+    let before = core
+        .replica
+        .read(|ledger| ledger.keep(schedule.id).map(|record| record.keep));
+    let before = before.unwrap_or_default();
+    let after = before.changed(change);
+    if after.is_forever() || !before.is_forever() && after.and(before) == after {
+        return None;
+    }
+    let now = core.now_for(&schedule.template.source);
+    let count = async |keep: Keep| {
+        if keep.is_forever() {
+            return Ok::<_, Fault>((0, 0));
+        }
+        let collection = find_collection(core, schedule)?;
+        let order = ExpiryRequest {
+            is_dry: true,
+            schedule_ring: read_ring(open_keys(core, schedule.template.keys.as_ref())?)?,
+            ..request_of(core, schedule, &collection, ExpiryRule::of(keep, now))
+        };
+        let (chains, _) = carry_out(core, &order, now).await?;
+        let count = |is_wanted: fn(&Decision) -> bool| {
+            chains.iter().filter(|(_, own)| is_wanted(own)).count()
+        };
+        // A chain that no rule keeps goes as soon as nothing holds it.
+        let is_unwanted = |own: &Decision| {
+            use KeepReason::{Locked, Obstacle, Used};
+            own.goes() || matches!(own, Decision::Stays(Used(_) | Locked(_) | Obstacle(_)))
+        };
+        Ok((count(is_unwanted), count(Decision::sheds)))
+    };
+    let what = match futures::try_join!(count(before), count(after)) {
+        Ok(((gone, _), (goes, _))) if goes > gone => format!(
+            "the new retention removes {}, with all their incrementals",
+            count_of(goes - gone, "full backup")
+        ),
+        Ok(((_, shed), (_, sheds))) if sheds > shed => format!(
+            "the new retention removes the incrementals of {}",
+            count_of(sheds - shed, "full backup")
+        ),
+        Err(fault) if fault.code != ErrorCode::NotFound => format!(
+            "the new retention may remove backups, which cannot be counted: {}",
+            fault.message
+        ),
+        _ => return None,
+    };
+    Some(Shortfall::new(
+        Shortfall::REMOVED_BACKUPS,
+        what,
+        "keep more, or first pin the backups that you need",
+    ))
 }
 
 /// Returns the damage of a chain, if that keeps an older one from expiring.

@@ -1,6 +1,6 @@
 //! The new names of restored databases and tables.
 
-use holdfast_types::{DatabaseName, Fault, SourceKind, TableName, Target};
+use holdfast_types::{DatabaseName, Fault, MAX_IDENTIFIER_BYTES, SourceKind, TableName, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum length of a database, schema or table name.
@@ -95,12 +95,19 @@ impl NewNames {
     /// Checks that a kind of source supports the new names.
     ///
     /// # Errors
-    /// `Unsupported`.
+    /// `Unsupported`, or `InvalidArgument` for a name that the server would cut.
     pub(super) fn check_kind(&self, kind: SourceKind) -> Result<(), Fault> {
         let beyond = [
             ("into_schema", &self.into_schema),
             ("new_table_name", &self.table),
         ];
+        let is_long = |name: &String| name.len() > MAX_IDENTIFIER_BYTES;
+        if let Some((option, _)) = beyond.iter().find(|(_, given)| given.iter().any(is_long)) {
+            return Err(Fault::invalid(format!(
+                "{option} has more than {MAX_IDENTIFIER_BYTES} bytes"
+            ))
+            .hint("choose a shorter name"));
+        }
         match beyond.iter().find(|(_, given)| given.is_some()) {
             Some((option, _)) if !kind.descriptor().has_schemas => Err(Fault::unsupported(format!(
                     "cannot use \"{option}\" with a source of kind {kind}: its tables cannot be renamed, and it has no schemas"

@@ -17,7 +17,8 @@ use crate::components::customer_fields::{read_customer, render_links_field, rend
 use crate::context::Context;
 use crate::ui;
 
-const TRANSACTIONS: u32 = 20;
+/// The lengths of the list. It begins with the first, and grows on request.
+const LIMITS: [u32; 3] = [20, 100, 500];
 
 /// How often a chart is read again, to begin closer to its first change.
 const MAX_FITS: usize = 2;
@@ -26,7 +27,9 @@ const MAX_FITS: usize = 2;
 const RANGES: [(u64, &str); 4] = [(1, "Last hour"), (6, "6 hours"), (24, "Day"), (168, "Week")];
 
 /// The fields that narrow the list.
-const FILTERS: [&str; 7] = ["from", "table", "kind", "column", "where", "for", "order"];
+const FILTERS: [&str; 8] = [
+    "from", "database", "table", "kind", "column", "where", "for", "order",
+];
 
 /// A period, and what a worker has answered about it.
 struct ListedPeriod {
@@ -60,6 +63,7 @@ async fn list_changes(
     };
     let request = v1::ListChangesRequest {
         scope: Some(v1::ChangeScope {
+            database: cx.param("database").to_owned(),
             tables: given("table"),
             since: period.from.to_string(),
             until: period.to.to_string(),
@@ -158,7 +162,13 @@ pub(super) async fn render_activity(cx: &Context, source: &str) -> Result<Html, 
 }
 
 pub(super) async fn render(cx: &Context, source: &str) -> Result<Html, Fault> {
-    let listing = ListedPeriod::ask(cx, source, TRANSACTIONS).await?;
+    let limit = cx
+        .param("limit")
+        .parse()
+        .ok()
+        .filter(|limit| LIMITS.contains(limit))
+        .unwrap_or(LIMITS[0]);
+    let listing = ListedPeriod::ask(cx, source, limit).await?;
     let [since, until] = &[listing.period.from, listing.period.to].map(|time| time.to_string());
     let answer = &listing.answer;
     if !answer.continuation.is_empty() {
@@ -168,6 +178,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Html, Fault> {
             &[
                 ("since", since),
                 ("until", until),
+                ("limit", cx.param("limit")),
                 ("continuation", &answer.continuation),
             ],
         )));
@@ -189,6 +200,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Html, Fault> {
         (ui::card("Click a bar to look closer", chart))
         form.filters method="get" action=(path_of(source, "changes")) data-step {
             @for name in ["since", "until", "hours"].into_iter().filter(|name| cx.flag(name)) { input type="hidden" name=(name) value=(cx.param(name)); }
+            input type="search" name="database" value=(cx.param("database")) placeholder="Database" aria-label="Database";
             input type="search" name="table" value=(cx.param("table")) placeholder="Table, such as orders" aria-label="Table";
             input type="search" name="column" value=(cx.param("column")) placeholder="Changed column" aria-label="Changed column";
             @if cx.may(Role::Restorer, source) {
@@ -205,9 +217,26 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Html, Fault> {
         }
         @if !answer.deletions.is_empty() { (render_deletions(cx, source, &answer.deletions)) }
         div.card { (ui::list("Transactions", &["Time", "Transaction", "Changes", "Actions|unseen"], rows)) }
+        @if answer.has_more { (render_more(cx, source, limit)) }
         (render_notes(&answer.notes))
         @if cx.may(Role::Restorer, source) { (render_wider_undos(cx, source, &listing)) }
     })
+}
+
+fn render_more(cx: &Context, source: &str, limit: u32) -> Html {
+    let longer = LIMITS
+        .iter()
+        .find(|longer| **longer > limit)
+        .map(u32::to_string);
+    let period = ["since", "until", "hours"].map(|name| (name, cx.param(name)));
+    html! {
+        div.pager {
+            span.muted { "There are more. A bar of the chart or a filter narrows the list." }
+            @if let Some(longer) = longer {
+                a.button href=(link(cx, source, &[&period[..], &[("limit", &longer)]].concat())) data-step { "Show " (longer) }
+            }
+        }
+    }
 }
 
 fn render_deletions(cx: &Context, source: &str, deletions: &[v1::Deletion]) -> Html {
@@ -272,6 +301,12 @@ fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Htm
         ]);
         fields.extend([("since", since_oldest.as_str()), ("until", ends[0])]);
     }
+    let database = ui::input("database", cx.param("database"), "");
+    let database = ui::field(
+        "In the database",
+        "Only if several have the table",
+        database,
+    );
     html! {
         @if newest.is_some() {
             div.actions { a.button href=(ui::href(&undo, &fields)) data-step { "Undo all that match" } }
@@ -282,6 +317,7 @@ fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Htm
                 input type="hidden" name="from" value=(cx.param("from"));
                 div.fields {
                     (render_row_field(cx, true))
+                    (database)
                     (ui::field("Back to the time", "Such as 14:30, or 2 hours ago", html! { input name="back_to" spellcheck="false" required; }))
                     (ui::field("Undo", "", ui::select("kind", "", [("", "What the customer has deleted"), ("all", "Every change, also the good ones")])))
                 }
@@ -305,6 +341,7 @@ fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Htm
                 div.fields {
                     (ui::field("Table that has lost it", "", html! { input name="table" value=(cx.param("table")) required; }))
                     (ui::field("Its name", "", html! { input name="dropped_column" required; }))
+                    (database)
                 }
                 div { button.button { "Plan" } }
             }

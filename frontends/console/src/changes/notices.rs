@@ -14,5 +14,5 @@ pub(super) fn render_waiting(href: &str) -> Html {
 }
 
 pub(super) fn render_notes(notes: &[String]) -> Html {
-    html! { @if !notes.is_empty() { (ui::card("Notes", html! { ul.lines { @for note in notes { li { (ui::sentence(note)) } } } })) } }
+    html! { @if !notes.is_empty() { (ui::card("Notes", html! { ul.lines { @for note in notes { li { (ui::hint(note)) } } } })) } }
 }

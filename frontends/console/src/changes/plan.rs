@@ -243,8 +243,8 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Html, Fault> {
             @else if is_of_columns(&plan) { (ui::facts([("Table", ui::text(cx.param("table"))), ("Column", ui::text(cx.param("dropped_column")))])) }
             @else { (ui::facts([("Since", cx.time(&since)), ("Until", cx.time(&plan.until))])) }
         }))
-        @for blocker in &plan.blockers { (ui::callout(Tone::Bad, "The undo would fail", html! { (ui::sentence(blocker)) })) }
-        @for shortfall in &plan.shortfalls { (ui::callout(Tone::Warn, "This stops the undo, unless you accept it below", html! { span.mono { (shortfall.names.join(", ")) } " " (ui::sentence(&describe_shortfall(shortfall))) })) }
+        @for blocker in &plan.blockers { (ui::callout(Tone::Bad, "The undo would fail", ui::hint(blocker))) }
+        @for shortfall in &plan.shortfalls { (ui::callout(Tone::Warn, "This stops the undo, unless you accept it below", html! { span.mono { (shortfall.names.join(", ")) } " " (ui::hint(&describe_shortfall(shortfall))) })) }
         @if is_empty_plan(&plan) && plan.shortfalls.is_empty() && plan.blockers.is_empty() { (ui::callout(Tone::Ok, "Nothing is left to undo", html! { "Every row is as it was before." })) }
         @if is_stopped { (ui::callout(Tone::Warn, "Conflicts stop the undo", html! { "Choose below whether to merge, leave or overwrite those rows." })) }
         @if !plan.statements.is_empty() { (ui::card("The undo runs these statements", html! { ul.lines { @for statement in &plan.statements { li.wrap.mono { (statement) } } } })) }
@@ -266,7 +266,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Html, Fault> {
                 } @else {
                     span.muted { "Only the role undoer on " (plan.source) " may apply this." }
                 }
-                a.button href=(ui::href(&path_of(source, "changes"), &[("from", cx.param("from"))])) data-step { "Back to the changes" }
+                a.button href=(ui::href(&path_of(source, "changes"), &["from", "for"].map(|name| (name, cx.param(name))))) data-step { "Back to the changes" }
             }
         }
     })

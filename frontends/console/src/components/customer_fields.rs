@@ -1,6 +1,7 @@
 //! The fields that name one customer, in the forms of an undo and of a restore.
 
 use holdfast_client::v1;
+use holdfast_types::customer::read_link_file;
 use maud::{Html, html};
 
 use crate::context::Context;
@@ -15,7 +16,9 @@ pub(crate) fn read_customer(cx: &Context) -> Option<v1::Customer> {
             .map(str::to_owned)
             .collect()
     };
-    v1::Customer::of(read_lines("for"), read_lines("links"))
+    // The cluster reports a malformed link.
+    let links = read_link_file(cx.raw_param("links")).unwrap_or_else(|_| read_lines("links"));
+    v1::Customer::of(read_lines("for"), links)
 }
 
 pub(crate) fn render_row_field(cx: &Context, is_required: bool) -> Html {

@@ -31,7 +31,7 @@ pub(super) fn render_action(cx: &Context, job: &v1::Job, standby: &v1::Standby) 
                 input name="as_of" placeholder=(if is_delayed { "" } else { "The latest state" })
                     required[is_delayed] autocomplete="off" spellcheck="false";
             }))
-            div { (ui::checkbox(OLD_OPEN, "Only a drill: leave the old database open", false)) }
+            div { (ui::checkbox(OLD_OPEN, "Only a rehearsal: leave the old database open", false)) }
             details.fold {
                 summary { "More options" }
                 div.stack {

@@ -5,6 +5,7 @@ use holdfast_types::{Millis, Role};
 use maud::{Html, html};
 
 use super::schedules::{in_words, may_change};
+use crate::components::schedules::without_zone;
 use crate::context::Context;
 use crate::ui::{self, ActionButton, Tone};
 
@@ -150,7 +151,12 @@ fn change_action(cx: &Context, full: &v1::Schedule, sources: &[v1::Source]) -> H
             "ALTER BACKUP SCHEDULE {id} SET SCHEDULE OPTION restore_test = {{test:text}}, \
              SET SCHEDULE OPTION restore_test_into = {{scratch:text}};"
         ),
-        fields: controls(cx, sources, &test.recurrence, &test.into_source),
+        fields: controls(
+            cx,
+            sources,
+            &without_zone(&test.recurrence),
+            &test.into_source,
+        ),
         ..ActionButton::default()
     };
     action.render(cx)

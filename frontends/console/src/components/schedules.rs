@@ -11,6 +11,14 @@ pub(crate) fn in_words(recurrence: &str) -> String {
     Cron::read(recurrence).map_or_else(|_| recurrence.to_owned(), |cron| cron.in_words())
 }
 
+/// Returns a cadence as a form has it. The schedule's time zone has a field of its own.
+pub(crate) fn without_zone(recurrence: &str) -> String {
+    Cron::read(recurrence).map_or_else(
+        |_| recurrence.to_owned(),
+        |cron| cron.without_zone().to_owned(),
+    )
+}
+
 pub(crate) fn describe_target(target: Option<&v1::Target>) -> String {
     let target = target.cloned().unwrap_or_default();
     match (target.databases.as_slice(), target.tables.as_slice()) {

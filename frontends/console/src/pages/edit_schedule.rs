@@ -8,7 +8,7 @@ use maud::{Html, html};
 use std::collections::BTreeMap;
 
 use crate::components::option_fields::{list_offered, read_field, render_field, write_field};
-use crate::components::schedules::may_change;
+use crate::components::schedules::{may_change, without_zone};
 use crate::components::shortfalls;
 use crate::context::Context;
 use crate::layout::NavigationEntry;
@@ -33,13 +33,16 @@ fn read_values(pair: &[v1::Schedule], full: &v1::Schedule) -> Values {
         .map(|option| (option.flag(), write_field(&option, &options)));
     let own = [
         ("label", full.label.clone()),
-        ("recurring", pair.first().unwrap_or(full).recurrence.clone()),
+        (
+            "recurring",
+            without_zone(&pair.first().unwrap_or(full).recurrence),
+        ),
         (
             "full",
             if full.partner == 0 {
                 String::new()
             } else {
-                full.recurrence.clone()
+                without_zone(&full.recurrence)
             },
         ),
         ("zone", full.time_zone.clone()),

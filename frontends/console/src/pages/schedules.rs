@@ -5,6 +5,7 @@ use holdfast_client::{describe_copy, describe_retention, has_recovery_point, v1}
 use holdfast_types::{BackupOptions, Options, Role, ScheduledLayer, Timestamp};
 use maud::{Html, html};
 
+use crate::components::schedules::without_zone;
 use crate::components::schedules::{describe_target, in_words, may_change, run_action};
 use crate::components::{collections, jobs, restore_tests};
 use crate::context::Context;
@@ -234,7 +235,7 @@ fn cadence(cx: &Context, schedule: &v1::Schedule) -> Html {
         ),
         (
             "Runs",
-            html! { (in_words(&schedule.recurrence)) " " code.tag { (schedule.recurrence) } },
+            html! { (in_words(&schedule.recurrence)) " " code.tag { (without_zone(&schedule.recurrence)) } },
         ),
         ("Next run", cx.time(&schedule.next_run)),
         ("Last run", last_run(cx, schedule)),

@@ -105,7 +105,8 @@ fn revoke_action(cx: &Context, name: &str) -> Html {
 pub(super) async fn create(cx: Context) -> Reply {
     let lifetime = Age::read(cx.param("lifetime"))?.filter(|age| age.0.0 > 0);
     let Age(lifetime) = lifetime.ok_or_else(|| {
-        Fault::invalid("the token's lifetime is not an age").hint("write an age such as 90d or 12h")
+        Fault::invalid(format!("\"{}\" is not an age", cx.param("lifetime")))
+            .hint("write an age such as 90d or 12h")
     })?;
     let request = v1::CreateTokenRequest {
         name: cx.param("name").to_owned(),

@@ -130,10 +130,7 @@ fn requested_time(cx: &Context, track: &Track) -> Result<Option<Timestamp>, Faul
     if text == LAST_BACKUP {
         return Ok(Some(track.end()));
     }
-    let time = match cx.zone.last_shown(text, cx.now)? {
-        Some(time) => time,
-        None => cx.zone.as_of(text, cx.now)?.instant(cx.now)?.wall,
-    };
+    let time = cx.zone.as_of(text, cx.now)?.instant(cx.now)?.wall;
     Ok(Some(time.min(cx.now)))
 }
 

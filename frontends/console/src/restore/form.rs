@@ -140,7 +140,7 @@ fn what(cx: &Context, source: &v1::Source) -> Html {
                 @if source.members.len() > 1 {
                     label {
                         span.visually-hidden { "Server" }
-                        (ui::select("member", "", [("", "All servers")].into_iter().chain(members)))
+                        (ui::select("member", cx.param("member"), [("", "All servers")].into_iter().chain(members)))
                     }
                 }
             }
@@ -159,23 +159,26 @@ fn how(cx: &Context, source: &v1::Source, sources: &[v1::Source]) -> Html {
     let targets = std::iter::once(source).chain(others);
     let targets = targets.map(|target| (target.name.as_str(), target.name.as_str()));
     let is_rich = has_definitions(source);
+    let own = ["into_source", "into_db", "for", "links"].map(str::to_owned);
+    let offered = list_offered::<RestoreOptions>().map(|option| option.flag());
+    let has_options = offered.chain(own).any(|name| cx.flag(&name));
     html! {
         section.card id="how" {
             div.step-title { h2 { span.step aria-hidden="true" { "3" } "Check and restore" } }
             div.pad.naming hidden data-for=(if is_rich { "table database" } else { "database" }) {
                 (ui::field("Restore under the name", "", html! {
-                    input type="text" name="new_name" spellcheck="false";
+                    input type="text" name="new_name" value=(cx.param("new_name")) spellcheck="false";
                 }))
             }
             div id="plan" {}
-            details.more hidden data-for="table database source" {
+            details.more hidden open[has_options] data-for="table database source" {
                 summary { "More options" }
                 div.stack.pad {
                     div.fields {
-                        (ui::field("Into the source", "", ui::select("into_source", &source.name, targets)))
+                        (ui::field("Into the source", "", ui::select("into_source", cx.param("into_source"), targets)))
                         div hidden data-for="table" {
                             (ui::field("Into the database", "", html! {
-                                input type="text" name="into_db" placeholder="Its own" spellcheck="false";
+                                input type="text" name="into_db" value=(cx.param("into_db")) placeholder="Its own" spellcheck="false";
                             }))
                         }
                     }
@@ -190,7 +193,7 @@ fn how(cx: &Context, source: &v1::Source, sources: &[v1::Source]) -> Html {
                         div {
                             @for option in list_offered::<RestoreOptions>() {
                                 @let scope = if option.needs_tables { "table" } else { "table database source" };
-                                div data-for=(scope) { (render_field(&option, "")) }
+                                div data-for=(scope) { (render_field(&option, cx.param(&option.flag()))) }
                             }
                         }
                     }

@@ -262,12 +262,12 @@ fn findings(run: &DryRun) -> Html {
         div.dry-run {
             div role="status" { (ui::status(tone, &title)) }
             @if !run.refused.is_empty() || !run.different.is_empty() {
-                ul.findings tabindex="0" aria-label="Findings" {
+                ul.findings aria-label="Findings" {
                     @for finding in &run.refused { (finding_row(finding, "refused")) }
                     @for finding in &run.different { (finding_row(finding, "differs")) }
                 }
             }
-            @for line in &run.advice { p.muted { (line) } }
+            @for line in &run.advice { p.muted { (ui::hint(line)) } }
             @if !run.unchanged.is_empty() {
                 details id="unchanged" {
                     summary { "Restored unchanged: " (ui::count(run.unchanged.len() as u64)) }
@@ -286,7 +286,7 @@ fn finding_row(finding: &PlanFinding, level: &str) -> Html {
             @if !level.is_empty() { span class={ "tag " (level) } { (level) } " " }
             strong { (finding.object) }
             @if !finding.what.is_empty() { " – " (finding.what) }
-            @if let Some(remedy) = &finding.remedy { div.muted { (remedy) } }
+            @if let Some(remedy) = &finding.remedy { div.muted { (ui::hint(remedy)) } }
         }
     }
 }

@@ -72,7 +72,7 @@ async fn render(cx: &Context, source: &str, error: Option<&Fault>) -> Reply {
             div.card.pad.stack {
                 @match existing {
                     ExistingBackups::None => (render_new_passphrase(cx, &protection)),
-                    ExistingBackups::OtherKeys => (render_old_passphrase()),
+                    ExistingBackups::OtherKeys => (render_old_passphrase(cx)),
                     _ => (ui::fault(&refuse_existing(&existing))),
                 }
                 div.actions {
@@ -88,9 +88,14 @@ async fn render(cx: &Context, source: &str, error: Option<&Fault>) -> Reply {
 /// Renders the form with a new passphrase each time, so that no passphrase is shown twice.
 fn render_new_passphrase(cx: &Context, protection: &Protection) -> Html {
     let passphrase = make_passphrase(cx.env.entropy.as_ref());
+    let keep = if cx.flag("keep") {
+        cx.param("keep")
+    } else {
+        &protection.retention.keep
+    };
     html! {
         input type="hidden" name="passphrase" value=(passphrase);
-        (ui::field("Keep everything restorable for", "Monthly fulls stay for half a year. You can change all this later.", ui::select("keep", &protection.retention.keep, AGES)))
+        (ui::field("Keep everything restorable for", "Monthly fulls stay for half a year. You can change all this later.", ui::select("keep", keep, AGES)))
         div {
             h3 { "Save this passphrase now" }
             p.muted { "It encrypts the backups, and is never shown again. If this cluster is lost, nobody can restore without it." }
@@ -100,7 +105,7 @@ fn render_new_passphrase(cx: &Context, protection: &Protection) -> Html {
     }
 }
 
-fn render_old_passphrase() -> Html {
+fn render_old_passphrase(cx: &Context) -> Html {
     let ages = [("", "As the collection says")].into_iter().chain(AGES);
     html! {
         div {
@@ -109,7 +114,7 @@ fn render_old_passphrase() -> Html {
         }
         input type="hidden" name="saved" value="1";
         (ui::field("Their passphrase", "It also encrypts the new backups.", ui::secret("passphrase", "")))
-        (ui::field("Keep everything restorable for", "", ui::select("keep", "", ages)))
+        (ui::field("Keep everything restorable for", "", ui::select("keep", cx.param("keep"), ages)))
     }
 }
 

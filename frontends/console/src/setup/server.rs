@@ -55,12 +55,15 @@ fn read_member(cx: &Context) -> Result<v1::Member, Fault> {
             .chars()
             .all(|character| character.is_alphanumeric() || ".-_:".contains(character))
     {
-        return Err(Fault::invalid("the host is not a name or an IP address")
-            .hint("write only the host, such as db1.example"));
+        return Err(Fault::invalid(format!(
+            "the host \"{host}\" is not a name or an IP address"
+        ))
+        .hint("write only the host, such as db1.example"));
     }
-    let port: u16 = or("port", "5432")
+    let port = or("port", "5432");
+    let port: u16 = port
         .parse()
-        .map_err(|_| Fault::invalid("the port is not a number up to 65535"))?;
+        .map_err(|_| Fault::invalid(format!("the port \"{port}\" is not a number up to 65535")))?;
     let host = if host.contains(':') {
         format!("[{host}]")
     } else {
@@ -95,7 +98,7 @@ pub(super) async fn add(cx: Context) -> Reply {
             .any(|source| source.name == name)
         {
             return Err(
-                Fault::precondition(format!("there already is a source {name}"))
+                Fault::precondition(format!("there already is a source \"{name}\""))
                     .hint("choose another name"),
             );
         }

@@ -61,7 +61,9 @@ fn read_uri(cx: &Context) -> Result<String, Fault> {
         ("directory", directory, _) if directory.starts_with('/') => {
             Ok(format!("file://{}", escape(directory)))
         }
-        ("directory", ..) => Err(Fault::invalid("the directory must begin with /")),
+        ("directory", directory, _) => Err(Fault::invalid(format!(
+            "the directory \"{directory}\" must begin with /"
+        ))),
         (.., "") => Err(Fault::invalid("the bucket is missing")),
         (.., bucket) => {
             let implicit = if cx.flag("key") || cx.flag("secret") {

@@ -80,9 +80,10 @@ fn change_action(cx: &Context, source: &v1::Source, member: &v1::Member) -> Html
         fields: html! {
             (ui::field("Address", "", ui::input("address", &member.address, "")))
             div.fields {
-                (ui::field("Password", "Empty keeps it, for the same server and role.", ui::secret("password", "")))
+                (ui::field("Password", "Another host, port or role needs it again.", ui::secret("password", "")))
                 (ui::field("Locality", "", ui::input("locality", &member.locality, "region=eu")))
             }
+            @if member.has_password { (ui::checkbox("clear_password", "Remove the stored password", false)) }
             @if source.kind.parse().is_ok_and(SourceKind::is_logged) {
                 div.fields.short {
                     (ui::field("Streams", "", number("streams", member.streams.map(u64::from), "Default")))
@@ -119,6 +120,7 @@ pub(super) async fn change(cx: Context, Path(name): Path<String>) -> Reply {
         name: member.name.clone(),
         address: cx.param("address").to_owned(),
         password: cx.raw_param("password").to_owned(),
+        clear_password: cx.flag("clear_password"),
         locality: cx.param("locality").to_owned(),
         streams: Some(number("streams")?).filter(|streams| *streams != member.streams.unwrap_or(0)),
         bytes_per_second: limit("rate", 20, member.bytes_per_second)?,
@@ -130,20 +132,24 @@ pub(super) async fn change(cx: Context, Path(name): Path<String>) -> Reply {
         kind: source.kind,
         members: source.members,
     };
-    let notes = cx.api.update_source(request).await?.notes;
-    let notice = format!("The server is changed. {}", ui::sentence(&notes.join("; ")));
+    cx.api.update_source(request).await?;
     Ok(cx.redirect(
         &format!("/sources/{}/servers", ui::segment(&name)),
-        notice.trim(),
+        "The server is changed.",
     ))
 }
 
 fn render_slots(holds: &[v1::Hold], source: &str) -> Html {
+    let own = holds.iter().filter(|hold| hold.source == source);
     let rows = html! {
-        @for slot in holds.iter().filter(|hold| hold.source == source).flat_map(|hold| &hold.standings) {
+        @for (hold, slot) in own.flat_map(|hold| hold.standings.iter().map(move |slot| (hold, slot))) {
+            @let is_stale = hold.failed_checks.iter().any(|check| check.member == slot.member);
             tr {
-                td.wrap title=(slot.name) { (slot.database) small { "on " (slot.member) } }
-                td.wide-only { (ui::sentence(&slot.wal_status)) @if slot.active { ", being read" } }
+                td.wrap title=(slot.name) {
+                    (slot.database) small { "on " (slot.member) }
+                    @if is_stale { (ui::status(Tone::Warn, "Out of date")) small { "The last check has failed." } }
+                }
+                td.wide-only { (ui::sentence(&slot.wal_status)) }
                 td.num { (ui::size(slot.wal_retained_bytes)) " of " (ui::size(slot.wal_budget_bytes)) }
                 td.wide-only { (ui::meter(slot.wal_retained_bytes as f64 / slot.wal_budget_bytes.max(1) as f64, "Share of the budget")) }
             }
@@ -155,7 +161,7 @@ fn render_slots(holds: &[v1::Hold], source: &str) -> Html {
         "Retained WAL|num",
         "Share of the budget|wide-only",
     ];
-    html! { @if !ui::is_empty(&rows) { (ui::card("Replication slots", ui::table("Replication slots", &columns, rows))) } }
+    html! { @if !ui::is_empty(&rows) { (ui::card("Replication slots, checked once a minute", ui::table("Replication slots", &columns, rows))) } }
 }
 
 async fn render_checks(cx: &Context, source: &str) -> Html {
@@ -193,7 +199,6 @@ fn render_check(check: &MemberCheck) -> Html {
         .findings
         .iter()
         .filter(|finding| finding.level != CheckLevel::Fine)
-        .take(MAX_REMARKS)
         .collect();
     html! {
         div.pad.stack {
@@ -204,7 +209,10 @@ fn render_check(check: &MemberCheck) -> Html {
         @if !remarks.is_empty() {
             details.more {
                 summary { "All findings" }
-                ul.lines.pad { @for finding in remarks { li { strong { (finding.object) } ": " (finding.what) } } }
+                ul.lines.pad {
+                    @for finding in remarks.iter().take(MAX_REMARKS) { li { strong { (finding.object) } ": " (finding.what) } }
+                    @if remarks.len() > MAX_REMARKS { li.muted { "and " (remarks.len() - MAX_REMARKS) " more" } }
+                }
             }
         }
     }

@@ -68,13 +68,9 @@ fn make_duration_bar(period: Period, time: &str, millis: u64) -> Bar {
 
 fn render_lags(cx: &Context, history: &SourcePast) -> Html {
     const TITLE: &str = "Most time at risk in a day";
-    // The cluster keeps one figure for each day, and a single one makes no chart.
-    if let [day] = history.days.as_slice() {
-        let advice = html! { "The chart appears on the second day." };
-        return ui::card(
-            TITLE,
-            ui::empty(&Unit::Milliseconds.format(day.lag_ms), advice),
-        );
+    // The chart of the lag shows the first day.
+    if history.days.len() == 1 {
+        return html! {};
     }
     let days = history.days.iter().filter(|day| day.lag_ms > 0);
     let bars = days.map(|day| {

@@ -5,7 +5,7 @@ use holdfast_client::standbys::name_member;
 use holdfast_client::v1;
 use holdfast_types::changes::TransactionSide;
 use holdfast_types::standby::OLD_OPEN;
-use holdfast_types::{AsOf, Fault, PointName};
+use holdfast_types::{Fault, PointName};
 
 use super::request;
 use crate::components::standbys::find_collection;
@@ -63,12 +63,7 @@ fn read_time(cx: &Context) -> Result<String, Fault> {
     if typed.is_empty() || TransactionSide::read(typed).is_some() {
         return Ok(typed.to_owned());
     }
-    let time = match cx.zone.last_shown(typed, cx.now) {
-        Ok(Some(time)) => Ok(AsOf::Time(time)),
-        Ok(None) => cx.zone.as_of(typed, cx.now),
-        Err(fault) => Err(fault),
-    };
-    match time {
+    match cx.zone.as_of(typed, cx.now) {
         Ok(time) => Ok(time.to_string()),
         Err(_) if typed.parse::<PointName>().is_ok() => Ok(typed.to_owned()),
         Err(fault) => Err(fault),

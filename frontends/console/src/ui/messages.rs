@@ -59,6 +59,9 @@ pub(crate) fn without_ids(text: &str) -> String {
                     format!("a {} job{ending}", kind.to_lowercase())
                 }
                 Some((label, ending)) => format!("{noun} {label}{ending}"),
+                None if words.last().is_some_and(|word| word == "no") => {
+                    format!("such {noun}{ending}")
+                }
                 None => format!("a {noun}{ending}"),
             },
         );
@@ -126,6 +129,10 @@ mod tests {
             "{shown}"
         );
         assert!(shown.contains("1885898773042827265"));
+        assert_eq!(
+            without_ids("there is no schedule 1885898773042827264"),
+            "there is no such schedule"
+        );
         assert_eq!(message("no table 7").into_string(), "No table 7");
     }
 

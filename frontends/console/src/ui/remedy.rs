@@ -1,10 +1,29 @@
 //! Words the cluster's remedies for a page. They are written for a terminal, and name commands.
 
-use holdfast_types::{HintAction, HintCommand, HintPart, Timestamp, split_hint};
+use holdfast_types::{
+    BackupOptions, HintAction, HintCommand, HintPart, Options, RestoreOptions, Timestamp,
+    split_hint,
+};
 use maud::{Html, html};
 
 use super::links::{href, segment};
 use super::values::sentence;
+
+/// The flags whose fields the options of jobs do not declare, each with its label.
+const FIELDS: [(&str, &str); 12] = [
+    ("accept", "Accept a shortfall"),
+    ("as-of", "Time to restore"),
+    ("clear-passwords", "Remove the stored password"),
+    ("fire-triggers", "Let triggers and rules fire"),
+    ("for", "The customer's row"),
+    ("into-db", "Into the database"),
+    ("link", "Links"),
+    ("new-db-name", "Restore under the name"),
+    ("new-table-name", "Restore under the name"),
+    ("on-conflict", "If rows were changed again since"),
+    ("other-database", "The target may be another database"),
+    ("passphrase-file", "Passphrase"),
+];
 
 /// A link that takes the place of a command in a sentence.
 struct PageLink<'a> {
@@ -98,6 +117,7 @@ pub(crate) fn render(text: &str, show_time: impl Fn(Timestamp) -> Html) -> Html 
                 Some(link) => link.render(&before),
                 None => render_command(command),
             },
+            _ if let Some(field) = render_option(part.written()) => field,
             _ => match part.written().parse() {
                 Ok(time) => show_time(time),
                 Err(_) => html! { (part.written().trim_matches('`')) },
@@ -106,6 +126,26 @@ pub(crate) fn render(text: &str, show_time: impl Fn(Timestamp) -> Html) -> Html 
         before.push_str(part.written());
     }
     html! { span.remedy { @for part in parts { (part) } } }
+}
+
+/// Words an option of the command line, such as `--link a.b=c`, as the field that takes it. Returns `None` for other
+/// words.
+fn render_option(written: &str) -> Option<Html> {
+    let written = written.trim_matches('`');
+    let (flag, value) = written.split_once(' ').unwrap_or((written, ""));
+    let name = flag
+        .strip_prefix("--")
+        .filter(|name| name.starts_with(char::is_alphabetic))?;
+    let offered = [RestoreOptions::list(), BackupOptions::list()].concat();
+    let mut fields = FIELDS.into_iter();
+    let label = fields
+        .find_map(|(own, label)| (own == name).then_some(label))
+        .or_else(|| offered.iter().find(|option| option.flag() == name)?.label);
+    Some(match label {
+        Some(label) if value.is_empty() => html! { "the field “" (label) "”" },
+        Some(label) => html! { code { (value.trim_matches('\'')) } " in the field “" (label) "”" },
+        None => html! { code { (written) } " on the command line" },
+    })
 }
 
 fn render_command(command: HintCommand<'_>) -> Html {
@@ -179,6 +219,15 @@ mod tests {
         ] {
             assert_eq!(show(remedy), expected);
         }
+    }
+
+    #[test]
+    fn an_option_becomes_its_field_or_names_the_command_line() {
+        assert_eq!(
+            show("add `--link 'a.b=c'`, use --new-db-name, or --mask"),
+            "Add <code>a.b=c</code> in the field “Links”, use the field “Restore under the name”, \
+             or <code>--mask</code> on the command line"
+        );
     }
 
     #[test]

@@ -50,13 +50,15 @@ pub(crate) fn text(value: &str) -> Html {
     html! { @if value.is_empty() { (nothing()) } @else { (value) } }
 }
 
-/// Capitalises a message of the cluster, unless it starts with a command.
+/// Capitalises a message of the cluster, unless it starts with a command or a name such as `public.orders`.
 pub(crate) fn sentence(message: &str) -> String {
+    let word = message.split(' ').next().unwrap_or_default();
+    let mut inner = word.trim_end_matches(['.', ':', ',', ';']).chars();
+    let is_name =
+        word == "holdfast" || inner.any(|letter| !letter.is_lowercase() && !"-'".contains(letter));
     let mut letters = message.chars();
     match letters.next() {
-        Some(first) if !message.starts_with("holdfast ") => {
-            first.to_uppercase().chain(letters).collect()
-        }
+        Some(first) if !is_name => first.to_uppercase().chain(letters).collect(),
         _ => message.to_owned(),
     }
 }
@@ -117,6 +119,18 @@ pub(crate) fn some_of(names: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_keeps_its_case_at_the_start_of_a_sentence() {
+        for text in [
+            "public.orders is empty",
+            "wal_level: replica",
+            "userId is null",
+        ] {
+            assert_eq!(sentence(text), text);
+        }
+        assert_eq!(sentence("note: it's late"), "Note: it's late");
+    }
 
     #[test]
     fn numbers_and_durations_are_short() {

@@ -38,10 +38,7 @@ impl Execution<'_> {
         let sources = self.api().list_sources().await?.sources;
         let source = find_source(sources, &alter.name)?;
         let request = self.source_request(&alter.name, Some(&source.kind), &alter.members)?;
-        let source = self.api().update_source(request).await?;
-        for note in source.notes {
-            self.notice(note, None).await;
-        }
+        self.api().update_source(request).await?;
         Ok(StatementResult::Done("ALTER SOURCE".to_owned()))
     }
 
@@ -85,6 +82,7 @@ impl Execution<'_> {
             locality: text("locality")?.unwrap_or_default(),
             address: self.text(&member.address)?,
             password: text("password")?.unwrap_or_default(),
+            clear_password: text("password")?.is_some_and(|password| password.is_empty()),
             streams,
             bytes_per_second: number("max_rate")?,
             wal_budget: number("wal_budget")?,

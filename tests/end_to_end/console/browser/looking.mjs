@@ -26,7 +26,11 @@ export async function checkLooks(page, axeSource) {
   await page.setViewportSize(PHONE);
   await save("narrow");
   const width = await page.evaluate(() => document.documentElement.scrollWidth);
+  const cut = await page.locator(".button:visible").evaluateAll((buttons) =>
+    buttons.filter((it) => it.getBoundingClientRect().right > innerWidth).map((it) => it.textContent),
+  );
   await page.setViewportSize(desk);
+  assert.deepEqual(cut, [], `${page.url()} cuts buttons off on a phone`);
   assert(width <= PHONE.width, `${page.url()} is ${width} pixels wide on a phone`);
 }
 

@@ -279,3 +279,56 @@ export async function undoOrRefusal({ page }, { transaction, accept }) {
   await succeeds(page);
   return null;
 }
+
+// Ann is no admin, and so types the key. 25 transactions have each deleted an order, and the database `old` is gone.
+export async function withKmsKey({ page, checkLooks }, { password, kms, time }) {
+  await page.goto("/");
+  await page.locator("[name=user]").fill("ann");
+  await page.locator("[name=password]").fill(password);
+  await page.getByRole("button", { name: "Log in" }).first().click();
+  const typeKey = async () => {
+    await page.getByLabel("Or the URI of a KMS key").fill(kms);
+    await page.keyboard.press("Enter");
+  };
+  await page.getByRole("link", { name: "Restore from shop" }).click();
+  await page.getByText("This backup is encrypted").waitFor();
+  await typeKey();
+  await page.locator("#activity").getByRole("link", { name: /deleted/ }).first().waitFor();
+  await row(gone(page), /^\s*old\s+database/).waitFor();
+
+  await page.getByRole("textbox", { name: "Time to restore" }).fill(time);
+  await page.keyboard.press("Enter");
+  await settled(page);
+  await page.getByRole("radio", { name: /^shop database/ }).check();
+  await page.getByText("More options").click();
+  await page.getByLabel("The customer's row").fill("orders=7");
+  await page.getByLabel("Restore under the name").fill("seventh");
+  await page.getByText("The customer orders=7").waitFor();
+  await settled(page);
+  await page.getByRole("button", { name: "Restore database" }).click();
+  await succeeds(page);
+  await page.goBack();
+  assert.equal(await page.getByLabel("The customer's row").inputValue(), "orders=7");
+
+  await page.goto("/sources/shop/changes?kind=delete");
+  await typeKey();
+  await page.getByRole("link", { name: "Show 100" }).click();
+  await page.getByText("There are more").waitFor({ state: "detached" });
+  assert.equal(await page.getByRole("link", { name: "Undo", exact: true }).count(), 25);
+  await page.getByText("Bring one customer back").click();
+  await page.getByLabel("The customer's row").fill("orders=7");
+  await page.getByLabel("In the database").first().fill("shop");
+  await page.getByLabel("Back to the time").fill("last tuesday");
+  await page.getByRole("button", { name: "Plan its undo" }).click();
+  await page.locator("[name=back_to][aria-invalid]").waitFor();
+  await checkLooks();
+  // A time of day, as the console prints it.
+  await page.getByLabel("Back to the time").fill(new Date(time).toLocaleTimeString("en-GB", { timeZone: "Asia/Kolkata" }));
+  await page.getByRole("button", { name: "Plan its undo" }).click();
+  await page.getByText("1 to put back").waitFor();
+  await page.goBack();
+  await page.getByRole("link", { name: "Undo all that match" }).click();
+  assert(!page.url().includes(kms));
+  await page.getByRole("button", { name: "Write 25 rows to the live database" }).click();
+  await succeeds(page);
+}
