@@ -24,6 +24,11 @@ services:
     <<: *holdfast
     command: protect postgres://postgres@db/shop INTO /var/backups/holdfast/shop --passphrase-file /run/secrets/passphrase --yes
     depends_on: {db: {condition: service_healthy}, holdfast: {condition: service_healthy}}
+  # It never runs. Without it, `docker compose up --wait` takes the end of `protect` for a failure.
+  protected:
+    <<: *holdfast
+    deploy: {replicas: 0}
+    depends_on: {protect: {condition: service_completed_successfully}}
 
 secrets: {passphrase: {environment: BACKUP_PASSPHRASE}}
 # `docker compose down --volumes` never deletes an external volume.

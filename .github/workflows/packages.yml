@@ -87,6 +87,8 @@ jobs:
     env:
       GH_TOKEN: ${{ github.token }}
       GH_REPO: ${{ github.repository }}
+      # A private repository can attest only with Enterprise Cloud. It then sets the variable ATTEST to true.
+      ATTESTS: ${{ !github.event.repository.private || vars.ATTEST == 'true' }}
     steps:
       - uses: actions/download-artifact@v8
         with:
@@ -102,6 +104,7 @@ jobs:
             mv "$directory"/* release/
           done
       - uses: actions/attest@v4
+        if: env.ATTESTS == 'true'
         with:
           subject-checksums: release/SHA256SUMS
 
@@ -126,11 +129,13 @@ jobs:
             echo "chart=$(sed -n 's/^Digest: //p' chart.log)"
           } >>"$GITHUB_OUTPUT"
       - uses: actions/attest@v4
+        if: env.ATTESTS == 'true'
         with:
           subject-name: ${{ steps.push.outputs.name }}
           subject-digest: ${{ steps.push.outputs.image }}
           push-to-registry: true
       - uses: actions/attest@v4
+        if: env.ATTESTS == 'true'
         with:
           subject-name: ${{ steps.push.outputs.name }}/charts/holdfast
           subject-digest: ${{ steps.push.outputs.chart }}
@@ -139,6 +144,7 @@ jobs:
       - name: Create the release
         run: |
           tree="$GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME"
-          gh release create "$GITHUB_REF_NAME" release/* --verify-tag \
+          [[ $GITHUB_REF_NAME == *-* ]] && is_candidate=true || is_candidate=false
+          gh release create "$GITHUB_REF_NAME" release/* --verify-tag --prerelease="$is_candidate" \
             --title "Holdfast ${GITHUB_REF_NAME#v}" \
             --notes "Read the [changes]($tree/CHANGELOG.md), and [how to install]($tree/docs/guides/INSTALL.md)."

@@ -60,8 +60,8 @@ save_order 101
 docker compose restart
 save_order 102
 docker compose down
-docker compose up --detach
-wait_for has_protect_succeeded
+docker compose up --detach --wait
+has_protect_succeeded
 save_order 103
 
 query 'DELETE FROM orders WHERE id > 50'

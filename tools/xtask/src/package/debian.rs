@@ -3,6 +3,7 @@
 
 use super::{Release, VERSION, contents, copy, copy_all, only, output, run_command, write};
 use crate::Result;
+use std::fs;
 use std::process::Command;
 
 pub(super) fn build(release: &Release) -> Result<()> {
@@ -26,7 +27,18 @@ pub(super) fn build(release: &Release) -> Result<()> {
             .arg("binary")
             .current_dir(&scratch)
             .env("PACKAGES", &release.directory),
-    )
+    )?;
+    let package = only(&release.directory, ".deb")?;
+    let name = package.file_name().unwrap_or_default().to_string_lossy();
+    Ok(fs::rename(
+        &package,
+        package.with_file_name(name_asset(&name)),
+    )?)
+}
+
+/// GitHub replaces a `~` in the name of a release's file, and `SHA256SUMS` would then miss it.
+fn name_asset(name: &str) -> String {
+    name.replace('~', "-")
 }
 
 /// Unpacks the package, and runs its program.
@@ -63,6 +75,10 @@ mod tests {
         assert!(changelog("1.2.0", date).starts_with("holdfast (1.2.0) stable;"));
         let candidate = changelog("1.2.0-rc.1", date);
         assert!(candidate.starts_with("holdfast (1.2.0~rc.1) stable;"));
+        assert_eq!(
+            name_asset("holdfast_1.2.0~rc.1_amd64.deb"),
+            "holdfast_1.2.0-rc.1_amd64.deb"
+        );
         assert!(candidate.ends_with(&format!(">  {date}\n")));
     }
 }
