@@ -11,6 +11,8 @@ use crate::views::HealthView;
 
 /// A monitor must hear of a frozen coordinator before it gives up itself.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// It allows a second attempt.
+const PATIENCE: Duration = Duration::from_secs(7);
 
 pub(super) async fn run(context: &Context, arguments: HealthArgs) -> Result<Exit, Fault> {
     if let Some((warning, until)) = arguments.acknowledge.zip(arguments.until) {
@@ -18,7 +20,7 @@ pub(super) async fn run(context: &Context, arguments: HealthArgs) -> Result<Exit
     }
     let impatient = ClientOptions {
         call_timeout: CALL_TIMEOUT,
-        patience: CALL_TIMEOUT,
+        patience: PATIENCE,
         ..ClientOptions::default()
     };
     let asked = Health::ask_patiently(&context.client_with(impatient)?).await;

@@ -124,6 +124,21 @@ mod tests {
     }
 
     #[test]
+    fn a_label_takes_the_place_of_a_number_that_means_the_same() {
+        for (text, shown) in [
+            (
+                "schedule 6 (nightly) is paused",
+                "schedule nightly is paused",
+            ),
+            ("holdfast schedule run 7", "holdfast schedule run nightly"),
+            ("holdfast schedule run 6", "holdfast schedule run 6"),
+            ("holdfast schedule resume 4", "holdfast schedule resume 4"),
+        ] {
+            assert_eq!(show_labels(&all(), text), shown);
+        }
+    }
+
+    #[test]
     fn of_a_pair_the_incrementals_run_unless_they_cannot() {
         let mut pair = find_schedules(all(), "nightly").expect("a pair");
         assert_eq!(schedule_to_run(&pair).map(|schedule| schedule.id), Some(7));

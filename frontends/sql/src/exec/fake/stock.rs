@@ -23,7 +23,6 @@ pub(crate) fn source(name: &str, kind: &str) -> v1::Source {
         registered: "2026-11-23T19:08:00Z".to_owned(),
         collections: Vec::new(),
         protection: Vec::new(),
-        notes: Vec::new(),
     }
 }
 
