@@ -111,6 +111,7 @@ async fn an_undo_changes_only_one_customer_or_says_what_it_leaves() {
 
 fn a_deleted_organisation_comes_back_with_its_address(teams: &Teams) {
     let before = sum_rows(&teams.shop, "shop", "id % 10 = 7");
+    teams.commit("UPDATE organizations SET owner_id = 27 WHERE id = 8");
     let period = teams.commit(
         "UPDATE tasks SET title = 'touched' WHERE id <= 20
         INSERT INTO projects VALUES (37, 7, 'new'), (33, 3, 'new')
@@ -153,6 +154,7 @@ fn a_deleted_organisation_comes_back_with_its_address(teams: &Teams) {
         "holder_id (guessed)",
         "good writes",
         "1 row of public.addresses",
+        "owner_id will keep the null",
     ] {
         assert_ends(&undone, 0, words);
     }

@@ -64,6 +64,12 @@ fn one_command_without_a_cluster() {
     // A dropped table is restored exactly. No live table is changed. Other objects that were
     // dropped with it are reported as statements to run.
     server.psql("shop", "DROP TABLE orders CASCADE");
+    let planned = types(&format!("{restore} --dry-run"));
+    assert_eq!(
+        planned.stdout.matches("is missing too").count(),
+        2,
+        "{planned:?}"
+    );
     let output = types(&restore);
     output.assert_ok();
     let expected = "restored:  shop.public.orders: 50 rows\nas of:     20";

@@ -218,6 +218,9 @@ async fn a_file_is_applied_whole_or_not_at_all_and_the_cluster_writes_it_back() 
         "secrets/pager.url",
         &format!("http://127.0.0.1:{}/", free_port()),
     );
+    let generated = (0..60).map(|number| format!("[servers.s{number}]\nnonsense = 1\n"));
+    let refused = fleet.apply(&generated.collect::<Vec<_>>().concat(), "--init --yes");
+    assert_ends(&refused, 2, "and 10 more mistakes");
     let misspelt = format!("{others}{}", shop.replace("/shop", "/shpo"));
     assert_ends(
         &fleet.apply(&misspelt, "--init --yes"),

@@ -13,6 +13,7 @@ use crate::exit::Exit;
 use crate::follow::follow_to_end;
 use crate::requests::members::read_members;
 use crate::requests::restore::destination::TO_CONNECT;
+use crate::views::DryRunView;
 use crate::{keys, mask_draft};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -56,9 +57,19 @@ pub(super) async fn run(context: &Context, arguments: RefreshArgs) -> Result<Exi
         options: v1::JobOptions::of(&refresh.make_options()),
         ..v1::SubmitRestoreRequest::default()
     };
-    Box::pin(mask_draft::check_restore(context, &api, &restore)).await?;
+    let drafted = Box::pin(mask_draft::check_restore(context, &api, &restore)).await;
+    drafted.map_err(|fault| match arguments.mask {
+        Some(_) => fault,
+        // The cluster has its own copy of the file.
+        None => fault.hint("add the printed lines to the mask, and hand it over with --mask FILE"),
+    })?;
     if let Some(member) = server {
-        register(&api, own_source, member).await?;
+        let trial = v1::SubmitRestoreRequest {
+            new_db_name: refresh.database.clone(),
+            ..restore
+        };
+        let trial = (!full.newest_backup.is_empty()).then_some(trial);
+        Box::pin(register(&api, own_source, member, trial)).await?;
     }
     if refresh == before {
         let request = v1::ControlScheduleRequest {
@@ -127,24 +138,55 @@ fn read_destination(
     Ok((database, member.wire()))
 }
 
-async fn register(api: &dyn ControlApi, name: String, member: v1::Member) -> Result<(), Fault> {
-    let is_known = api
-        .list_sources()
-        .await?
-        .sources
-        .iter()
-        .any(|source| source.name == name);
-    let request = v1::RegisterSourceRequest {
-        name,
-        kind: SourceKind::Postgres.to_string(),
-        members: vec![member],
+/// Makes a server that of the refresh, unless it refuses the `trial`. The last one then stays.
+async fn register(
+    api: &dyn ControlApi,
+    name: String,
+    mut member: v1::Member,
+    trial: Option<v1::SubmitRestoreRequest>,
+) -> Result<(), Fault> {
+    let sources = api.list_sources().await?.sources;
+    let known = sources.iter().find(|source| source.name == name);
+    let is_same =
+        known.is_some_and(|own| own.members.iter().any(|own| own.address == member.address));
+    let keeps_password = is_same && member.password.is_empty();
+    member.clear_password = !is_same && member.password.is_empty();
+    let put = async |name: &str| {
+        let request = v1::RegisterSourceRequest {
+            name: name.to_owned(),
+            kind: SourceKind::Postgres.to_string(),
+            members: vec![member.clone()],
+        };
+        if sources.iter().any(|source| source.name == name) {
+            api.update_source(request).await
+        } else {
+            api.register_source(request).await
+        }
     };
-    let saved = if is_known {
-        api.update_source(request).await
-    } else {
-        api.register_source(request).await
-    };
-    saved.map(drop)
+    match trial {
+        Some(trial) if keeps_password => try_restore(api, trial, &name).await?,
+        Some(trial) => {
+            let candidate = format!("{name}-new");
+            put(&candidate).await?;
+            let tried = try_restore(api, trial, &candidate).await;
+            api.drop_source(&candidate).await?;
+            tried?;
+        }
+        None => {}
+    }
+    put(&name).await.map(drop)
+}
+
+async fn try_restore(
+    api: &dyn ControlApi,
+    mut request: v1::SubmitRestoreRequest,
+    source: &str,
+) -> Result<(), Fault> {
+    source.clone_into(&mut request.into_source);
+    match DryRunView::new(api.check_restore(request).await?) {
+        (_, Some(fault)) => Err(fault),
+        (view, None) => view.find_refusal().map_or(Ok(()), Err),
+    }
 }
 
 async fn save(api: &dyn ControlApi, full: &v1::Schedule, refresh: Refresh) -> Result<(), Fault> {

@@ -126,6 +126,17 @@ impl DryRunView {
             .count()
     }
 
+    /// Returns the first finding that blocks the restore, as an error.
+    pub(crate) fn find_refusal(&self) -> Option<Fault> {
+        let checks = self.members.iter().flat_map(|member| &member.check);
+        let first = checks.flat_map(MemberCheck::blocking).next()?;
+        let fault = Fault::precondition(format!("{}: {}", first.object, first.what));
+        Some(Fault {
+            hint: first.remedy.clone(),
+            ..fault
+        })
+    }
+
     /// Returns whether the restore would be refused as it was requested.
     pub(crate) fn is_refused(&self) -> bool {
         blocking(&self.members) > 0

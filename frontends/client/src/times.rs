@@ -40,7 +40,7 @@ impl Zone {
                 text.escape_debug()
             ))
             .hint(
-                "write a time such as '2026-11-23 19:08:00', an offset from now such as '-10s', \
+                "write a time such as '14:30' or '2026-11-23 19:08:00', an offset from now such as '-10s', \
                  an exact position such as 1763924880500000.0000000000, or a PostgreSQL LSN such \
                  as '16/B374D848'",
             )),

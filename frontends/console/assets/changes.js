@@ -29,7 +29,7 @@ async function takeStep(address, { form, fields = [], isNew = true } = {}) {
       return form.dispatchEvent(new CustomEvent("holdfast:refused", { bubbles: true, detail }));
     }
     region.replaceChildren(...(page.getElementById("changes")?.childNodes ?? [detail]));
-    if (isNew) history.pushState(null, "", address);
+    if (isNew) history.pushState(null, "", region.querySelector("[data-address]")?.dataset.address ?? address);
     if (isNew) scrollTo(0, 0);
     followWaiting();
   } catch {

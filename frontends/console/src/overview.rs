@@ -113,6 +113,10 @@ fn render_size(cx: &Context, source: &v1::Source, jobs: Option<&[v1::Job]>) -> H
 
 /// The state of all sources in one line.
 fn summary(sources: &[SourceStatus], is_complete: bool) -> Html {
+    // Staging needs no protection.
+    let is_idle =
+        |source: &&SourceStatus| source.is_scratch() && source.state == SourceState::Protected;
+    let sources: Vec<_> = sources.iter().filter(|source| !is_idle(source)).collect();
     let protected = sources
         .iter()
         .filter(|source| source.state == SourceState::Protected);

@@ -133,6 +133,13 @@ async fn a_mistake_or_a_second_click_loses_nothing() {
         (card.contains("Passed") && card.contains("shop-staging")).then_some(())
     })
     .await;
+    node.visitor("http")
+        .act(&format!("{path}/refresh"), &[])
+        .await;
+    eventually("the button refreshes again", || async {
+        (jobs(&node, "RESTORE").await.len() == 2).then_some(())
+    })
+    .await;
 }
 
 async fn await_backups(node: &Node, count: usize) {

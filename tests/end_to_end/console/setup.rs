@@ -75,6 +75,13 @@ async fn a_server_is_set_up_and_changed_without_a_secret_coming_back() {
         "{refused:?}"
     );
     change.push(("clear_password", "1"));
+    let nobody = server.dsn_as("nobody", "postgres");
+    let mistyped = [&[("address", nobody.as_str())], &change[..]].concat();
+    let refused = ann.post("/sources/shop/servers", &mistyped).await;
+    assert!(
+        refused.status >= 400 && refused.html.contains("nobody"),
+        "{refused:?}"
+    );
     ann.act("/sources/shop/servers", &change).await;
     let servers = ann.read("/sources/shop/servers").await;
     assert!(

@@ -87,6 +87,9 @@ async fn staging_is_refreshed_and_a_stale_mask_touches_neither_it_nor_the_tests(
     fleet.types(&narrowed).assert_ok();
     let name = staging.psql("demo", "SELECT name FROM users");
     assert_eq!(name.len(), "Ada Lovelace".len());
+    let production = format!("holdfast refresh shop --to {}", server.dsn("shop"));
+    assert_eq!(fleet.types(&production).code, 4);
+    assert!(!fleet.types("holdfast source list").stdout.contains("-new"));
     fleet.types("holdfast refresh shop").assert_ok();
     assert_eq!(staging.psql("demo", "SELECT name FROM users"), name);
     assert!(!fleet.types("holdfast health").stdout.contains("refresh"));

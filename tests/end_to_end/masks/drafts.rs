@@ -84,7 +84,8 @@ fn the_draft_hides_what_is_private_and_keeps_what_the_application_needs() {
         r#"ALTER TABLE visits REPLICA IDENTITY FULL; UPDATE visits SET data = '{"channel": {"owner": "zqxann", "zqx@shop.example": 1}}'"#,
     );
     shop.sql(
-        r#"UPDATE events SET kind = 'Called Zqxann', data = '{"state": "zqx@shop.example"}' WHERE id = 20"#,
+        r#"UPDATE events SET kind = 'zqxann.smith', data = '{"state": "zqx@shop.example"}' WHERE id = 20;
+        INSERT INTO events (kind) VALUES ('signed_in'), ('signed_out')"#,
     );
     shop.types("holdfast backup $SERVER/shop INTO ./c")
         .assert_ok();
@@ -100,8 +101,8 @@ fn the_draft_hides_what_is_private_and_keeps_what_the_application_needs() {
         sql("SELECT count(*) FROM visits WHERE data::text ~ 'zqx(ann|@)'"),
         "0"
     );
-    let kinds = "SELECT count(*) FILTER (WHERE kind = 'signed_in'), bool_or(kind || data ~* 'zqx(ann|@)') FROM events";
-    assert_eq!(sql(kinds), "19|f");
+    let kinds = "SELECT count(*) FILTER (WHERE kind LIKE 'signed%'), bool_or(kind || data ~* 'zqx(ann|@)') FROM events";
+    assert_eq!(sql(kinds), "21|f");
     let logins = "SELECT string_agg(login || id, ' ' ORDER BY login) FROM users";
     let first = sql(logins);
     shop.types(&again).assert_ok();

@@ -192,6 +192,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Html, Fault> {
     let rows = html! { @for transaction in &answer.transactions { (render_row(cx, source, transaction)) } };
     let chart = listing.render_chart(cx, source).await;
     Ok(html! {
+        @if cx.may(Role::Restorer, source) { (render_customer_form(cx, source)) }
         nav.tabs aria-label="Period" {
             @for (hours, label) in RANGES {
                 a href=(link(cx, source, &[("hours", &hours.to_string())])) data-step aria-current=[(hours == current).then_some("page")] { (label) }
@@ -263,6 +264,30 @@ fn render_deletions(cx: &Context, source: &str, deletions: &[v1::Deletion]) -> H
     )
 }
 
+fn render_database_field(cx: &Context) -> Html {
+    let input = ui::input("database", cx.param("database"), "");
+    ui::field("In the database", "Only if several have the table", input)
+}
+
+fn render_customer_form(cx: &Context, source: &str) -> Html {
+    html! {
+        div.card { details.more open[cx.flag("customer")] {
+            summary { "Bring one customer back" }
+            form.stack.pad method="get" action=(path_of(source, "undo")) data-step {
+                input type="hidden" name="from" value=(cx.param("from"));
+                div.fields {
+                    (render_row_field(cx, true))
+                    (render_database_field(cx))
+                    (ui::field("Back to the time", "Such as 14:30, or 2 hours ago", html! { input name="back_to" spellcheck="false" required; }))
+                    (ui::field("Undo", "", ui::select("kind", "", [("", "What the customer has deleted"), ("all", "Every change, also the good ones")])))
+                }
+                (render_links_field(cx))
+                div { button.button { "Plan its undo" } }
+            }
+        } }
+    }
+}
+
 /// Offers the undos that are of no single line of the list.
 fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Html {
     let undo = path_of(source, "undo");
@@ -301,30 +326,10 @@ fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Htm
         ]);
         fields.extend([("since", since_oldest.as_str()), ("until", ends[0])]);
     }
-    let database = ui::input("database", cx.param("database"), "");
-    let database = ui::field(
-        "In the database",
-        "Only if several have the table",
-        database,
-    );
     html! {
         @if newest.is_some() {
             div.actions { a.button href=(ui::href(&undo, &fields)) data-step { "Undo all that match" } }
         }
-        div.card { details.more {
-            summary { "Bring one customer back" }
-            form.stack.pad method="get" action=(undo) data-step {
-                input type="hidden" name="from" value=(cx.param("from"));
-                div.fields {
-                    (render_row_field(cx, true))
-                    (database)
-                    (ui::field("Back to the time", "Such as 14:30, or 2 hours ago", html! { input name="back_to" spellcheck="false" required; }))
-                    (ui::field("Undo", "", ui::select("kind", "", [("", "What the customer has deleted"), ("all", "Every change, also the good ones")])))
-                }
-                (render_links_field(cx))
-                div { button.button { "Plan its undo" } }
-            }
-        } }
         div.card { details.more {
             summary { "Undo a list of transactions" }
             form.stack.pad method="get" action=(undo) data-step {
@@ -341,7 +346,7 @@ fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Htm
                 div.fields {
                     (ui::field("Table that has lost it", "", html! { input name="table" value=(cx.param("table")) required; }))
                     (ui::field("Its name", "", html! { input name="dropped_column" required; }))
-                    (database)
+                    (render_database_field(cx))
                 }
                 div { button.button { "Plan" } }
             }

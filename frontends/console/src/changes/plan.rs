@@ -237,6 +237,8 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Html, Fault> {
         }
     };
     Ok(html! {
+        // A copied link must mean the same period in every time zone, and tomorrow.
+        @if cx.flag("back_to") { div hidden data-address=(ui::href(&path_of(source, "undo"), &own)) {} }
         (ui::card(&title, html! {
             @if let Some(transaction) = &plan.transaction { (ui::facts([("Committed", cx.time(&transaction.time)), ("It changed", render_changes(transaction))])) }
             @else if plan.chosen_count > 0 { (render_chosen(cx, &plan.chosen)) }

@@ -16,7 +16,10 @@ pub(crate) fn render_activity(source: &str) -> Html {
     }
 }
 
-/// The link from a source's timeline to its transactions.
+/// The links from a source's timeline to its transactions.
 pub(crate) fn render_link(source: &str) -> Html {
-    html! { a.button.small href=(path_of(source, "changes")) { "Find an accident" } }
+    html! {
+        a.button.small href=(path_of(source, "changes")) { "Find an accident" }
+        a.button.small href={ (path_of(source, "changes")) "?customer=1" } { "Bring a customer back" }
+    }
 }

@@ -63,8 +63,20 @@ pub(crate) fn card(cx: &Context, full: &v1::Schedule, sources: &[v1::Source]) ->
 
 /// The card of a pair's refresh, if it has one.
 pub(crate) fn refresh_card(cx: &Context, full: &v1::Schedule) -> Html {
+    let action = ActionButton {
+        label: "Refresh now",
+        title: "Start the refresh",
+        effect: "A masked copy of the newest state replaces the last one. Only the command line changes its mask.",
+        path: &format!("/schedules/{}/refresh", full.id),
+        ..ActionButton::default()
+    };
     html! {
-        @if let Some(refresh) = &full.refresh { (ui::card("Masked copy", facts(cx, refresh, "Refreshed on"))) }
+        @if let Some(refresh) = &full.refresh {
+            (ui::card("Masked copy", html! {
+                (facts(cx, refresh, "Refreshed on"))
+                div.actions { @if refresh.running == 0 && full.is_active() && cx.may(Role::Operator, &full.source) { (action.render(cx)) } }
+            }))
+        }
     }
 }
 

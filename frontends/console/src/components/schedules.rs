@@ -7,6 +7,13 @@ use maud::{Html, html};
 use crate::context::Context;
 use crate::ui::ActionButton;
 
+/// What a schedule can do after a failure, each with its label.
+pub(crate) const AFTER_FAILURE: [(&str, &str); 3] = [
+    ("reschedule", "Wait for the next run"),
+    ("retry", "Retry soon"),
+    ("pause", "Pause"),
+];
+
 pub(crate) fn in_words(recurrence: &str) -> String {
     Cron::read(recurrence).map_or_else(|_| recurrence.to_owned(), |cron| cron.in_words())
 }

@@ -8,7 +8,7 @@ use maud::{Html, html};
 use std::collections::BTreeMap;
 
 use crate::components::option_fields::{list_offered, read_field, render_field, write_field};
-use crate::components::schedules::{may_change, without_zone};
+use crate::components::schedules::{AFTER_FAILURE, may_change, without_zone};
 use crate::components::shortfalls;
 use crate::context::Context;
 use crate::layout::NavigationEntry;
@@ -184,11 +184,6 @@ fn controls(values: &Values, full: &v1::Schedule) -> Html {
     let field = |label: &str, help: &str, name: &str, placeholder: &str| {
         ui::field(label, help, ui::input(name, value(name), placeholder))
     };
-    let failures = [
-        ("reschedule", "Wait for the next run"),
-        ("retry", "Retry soon"),
-        ("pause", "Pause"),
-    ];
     let copy = full.copy.as_ref().and_then(|copy| copy.stores.first());
     html! {
         (ui::card("Runs", html! {
@@ -200,7 +195,7 @@ fn controls(values: &Values, full: &v1::Schedule) -> Html {
                 }
                 div.fields {
                     @for option in list_offered::<BackupOptions>() { (render_field(&option, value(&option.flag()))) }
-                    (ui::field("After a failure", "", ui::select("on_failure", value("on_failure"), failures)))
+                    (ui::field("After a failure", "", ui::select("on_failure", value("on_failure"), AFTER_FAILURE)))
                 }
                 (ui::checkbox("history", "Keep revision history", !value("history").is_empty()))
             }

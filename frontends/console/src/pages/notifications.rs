@@ -99,7 +99,7 @@ fn add(cx: &Context, sources: &[v1::Source]) -> Html {
             }))
             div.fields {
                 div.channel-secret {
-                    (ui::field("Secret", "A webhook's whsec_… or the mail password.", html! {
+                    (ui::field("Secret", "A webhook needs whsec_ and 32 random bytes in base64. Mail takes its password.", html! {
                         input type="password" name="secret" autocomplete="new-password";
                     }))
                 }

@@ -5,6 +5,7 @@ use holdfast_client::{describe_copy, describe_retention, has_recovery_point, v1}
 use holdfast_types::{BackupOptions, Options, Role, ScheduledLayer, Timestamp};
 use maud::{Html, html};
 
+use crate::components::schedules::AFTER_FAILURE;
 use crate::components::schedules::without_zone;
 use crate::components::schedules::{describe_target, in_words, may_change, run_action};
 use crate::components::{collections, jobs, restore_tests};
@@ -184,6 +185,7 @@ pub(super) async fn control(cx: Context, Path((id, verb)): Path<(String, String)
             "The backup is due now. It appears under recent runs.",
         ),
         "test" => (own.as_str(), "The restore test is due now."),
+        "refresh" => (own.as_str(), "The refresh is due now."),
         "drop" => (
             "/schedules",
             "The schedule is dropped. Its backups are kept.",
@@ -301,7 +303,7 @@ fn settings(cx: &Context, full: &v1::Schedule) -> Html {
         ("Encryption", encryption),
         (
             "After a failure",
-            html! { (ui::sentence(&full.on_execution_failure)) },
+            html! { @for (_, label) in AFTER_FAILURE.iter().filter(|(own, _)| *own == full.on_execution_failure) { (label) } },
         ),
         (
             "If still running",

@@ -2,7 +2,7 @@
 
 use axum::extract::Path;
 use holdfast_client::setup::read_check;
-use holdfast_client::v1;
+use holdfast_client::{v1, wire_to_fault};
 use holdfast_types::check::{CheckLevel, Lack, MemberCheck, Need};
 use holdfast_types::{Fault, Role, SourceKind};
 use maud::{Html, html};
@@ -116,6 +116,10 @@ pub(super) async fn change(cx: Context, Path(name): Path<String>) -> Reply {
             Some(u64::from(typed) << shift).filter(|new| *new >> shift != was.unwrap_or(0) >> shift)
         })
     };
+    // Without the stored password, another address cannot be tried. The cluster refuses that one.
+    let has_new_login = cx.flag("password")
+        || cx.flag("clear_password")
+        || !member.has_password && member.address != cx.param("address");
     *member = v1::Member {
         name: member.name.clone(),
         address: cx.param("address").to_owned(),
@@ -127,6 +131,10 @@ pub(super) async fn change(cx: Context, Path(name): Path<String>) -> Reply {
         wal_budget: limit("budget", 30, member.wal_budget)?,
         ..v1::Member::default()
     };
+    if has_new_login {
+        let members = vec![member.clone()];
+        try_login(&cx, &name, &source.kind, members).await?;
+    }
     let request = v1::RegisterSourceRequest {
         name: source.name,
         kind: source.kind,
@@ -137,6 +145,27 @@ pub(super) async fn change(cx: Context, Path(name): Path<String>) -> Reply {
         &format!("/sources/{}/servers", ui::segment(&name)),
         "The server is changed.",
     ))
+}
+
+/// Fails unless a worker can log in to the servers. A mistyped address would otherwise end the protection.
+async fn try_login(
+    cx: &Context,
+    name: &str,
+    kind: &str,
+    members: Vec<v1::Member>,
+) -> Result<(), Fault> {
+    let request = v1::CheckSourceRequest {
+        name: name.to_owned(),
+        proposed: Some(v1::RegisterSourceRequest {
+            name: name.to_owned(),
+            kind: kind.to_owned(),
+            members,
+        }),
+        ..v1::CheckSourceRequest::default()
+    };
+    let mut checked = cx.api.check_source(request).await?.members.into_iter();
+    let fault = checked.find_map(|member| member.fault).map(wire_to_fault);
+    fault.map_or(Ok(()), |fault| Err(fault.context("nothing was changed")))
 }
 
 fn render_slots(holds: &[v1::Hold], source: &str) -> Html {

@@ -5,18 +5,20 @@ use holdfast_types::{
     split_hint,
 };
 use maud::{Html, html};
+use std::collections::BTreeSet;
 
 use super::links::{href, segment};
 use super::values::sentence;
 
 /// The flags whose fields the options of jobs do not declare, each with its label.
-const FIELDS: [(&str, &str); 12] = [
+const FIELDS: [(&str, &str); 13] = [
     ("accept", "Accept a shortfall"),
     ("as-of", "Time to restore"),
     ("clear-passwords", "Remove the stored password"),
     ("fire-triggers", "Let triggers and rules fire"),
     ("for", "The customer's row"),
     ("into-db", "Into the database"),
+    ("kind", "Undo"),
     ("link", "Links"),
     ("new-db-name", "Restore under the name"),
     ("new-table-name", "Restore under the name"),
@@ -111,13 +113,17 @@ pub(crate) fn render(text: &str, show_time: impl Fn(Timestamp) -> Html) -> Html 
     let text = sentence(text);
     let mut before = String::new();
     let mut parts = Vec::new();
+    let mut flags = BTreeSet::new();
     for part in split_hint(&text) {
         parts.push(match part {
             HintPart::Command(command) => match PageLink::replacing(command) {
                 Some(link) => link.render(&before),
                 None => render_command(command),
             },
-            _ if let Some(field) = render_option(part.written()) => field,
+            _ if let Some(flag) = read_flag(part.written()) => {
+                flags.insert(flag);
+                html! { code { (part.written().trim_matches('`')) } }
+            }
             _ => match part.written().parse() {
                 Ok(time) => show_time(time),
                 Err(_) => html! { (part.written().trim_matches('`')) },
@@ -125,27 +131,34 @@ pub(crate) fn render(text: &str, show_time: impl Fn(Timestamp) -> Html) -> Html 
         });
         before.push_str(part.written());
     }
-    html! { span.remedy { @for part in parts { (part) } } }
+    html! { span.remedy { @for part in parts { (part) } (render_legend(&flags)) } }
 }
 
-/// Words an option of the command line, such as `--link a.b=c`, as the field that takes it. Returns `None` for other
-/// words.
-fn render_option(written: &str) -> Option<Html> {
-    let written = written.trim_matches('`');
-    let (flag, value) = written.split_once(' ').unwrap_or((written, ""));
-    let name = flag
-        .strip_prefix("--")
-        .filter(|name| name.starts_with(char::is_alphabetic))?;
+/// Says where the options of the command line that a remedy names are on the page, if they are.
+fn render_legend(flags: &BTreeSet<&str>) -> Html {
     let offered = [RestoreOptions::list(), BackupOptions::list()].concat();
-    let mut fields = FIELDS.into_iter();
-    let label = fields
-        .find_map(|(own, label)| (own == name).then_some(label))
-        .or_else(|| offered.iter().find(|option| option.flag() == name)?.label);
-    Some(match label {
-        Some(label) if value.is_empty() => html! { "the field “" (label) "”" },
-        Some(label) => html! { code { (value.trim_matches('\'')) } " in the field “" (label) "”" },
-        None => html! { code { (written) } " on the command line" },
-    })
+    let find_label = |flag: &str| {
+        let own = FIELDS
+            .into_iter()
+            .find_map(|(own, label)| (own == flag).then_some(label));
+        own.or_else(|| offered.iter().find(|option| option.flag() == flag)?.label)
+    };
+    html! {
+        @for flag in flags {
+            " (" code { "--" (flag) }
+            @if let Some(label) = find_label(flag) { " is the field “" (label) "”)" } @else { " needs the command line)" }
+        }
+    }
+}
+
+/// Returns the name of an option such as `--link a.b=c`.
+fn read_flag(written: &str) -> Option<&str> {
+    let flag = written
+        .trim_matches('`')
+        .split(' ')
+        .next()?
+        .strip_prefix("--");
+    flag.filter(|name| name.starts_with(char::is_alphabetic))
 }
 
 fn render_command(command: HintCommand<'_>) -> Html {
@@ -222,11 +235,11 @@ mod tests {
     }
 
     #[test]
-    fn an_option_becomes_its_field_or_names_the_command_line() {
+    fn an_option_is_found_on_the_page_or_needs_the_command_line() {
         assert_eq!(
-            show("add `--link 'a.b=c'`, use --new-db-name, or --mask"),
-            "Add <code>a.b=c</code> in the field “Links”, use the field “Restore under the name”, \
-             or <code>--mask</code> on the command line"
+            show("add `--link a=b`, or --mask FILE"),
+            "Add <code>--link a=b</code>, or <code>--mask</code> FILE (<code>--link</code> is the field “Links”) \
+             (<code>--mask</code> needs the command line)"
         );
     }
 

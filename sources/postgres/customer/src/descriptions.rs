@@ -48,6 +48,8 @@ pub struct LinkDoubts {
     subtrees: BTreeMap<LinkId, u64>,
     /// The other deleted rows that are not the customer's and refer to its rows, by their link.
     neighbours: BTreeMap<LinkId, u64>,
+    /// The rows of others whose reference to the customer's rows became null, by their link.
+    detached: BTreeMap<LinkId, u64>,
     /// The tables without a path that would say whose some rows are.
     doubted_parents: BTreeSet<TableId>,
 }
@@ -113,19 +115,42 @@ impl LinkDoubts {
         }
     }
 
-    /// Describes the deleted rows that refer to the customer's, and do not come back.
+    /// Counts an updated row that is not the customer's, if it has lost a reference to one that is.
+    pub fn note_detached_neighbour(
+        &mut self,
+        graph: &OwnerGraph,
+        binding: &mut TableBinding,
+        [old, new]: [&RowValues<'_>; 2],
+    ) {
+        let kept = binding.list_references(new, true);
+        for (id, key) in binding.list_references(old, true) {
+            if kept.iter().all(|(own, _)| *own != id) && graph.find_owner(&key) == Owner::Customer {
+                *self.detached.entry(id).or_default() += 1;
+            }
+        }
+    }
+
+    /// Describes the rows of others that referred to the customer's, and stay as they are.
     #[must_use]
     pub fn describe_neighbours(&self, map: &LinkMap) -> Vec<String> {
-        let describe = |(link, rows): (&LinkId, &u64)| {
+        let deleted = self
+            .neighbours
+            .iter()
+            .map(|own| (own, "deleted row", "will not come back"));
+        let detached = self
+            .detached
+            .iter()
+            .map(|own| (own, "row", "will keep the null that took its place"));
+        let describe = |((link, rows), noun, fate): ((&LinkId, &u64), &str, &str)| {
             let link = &map.links[*link];
             format!(
-                "{}: {} with a reference to this customer in {} will not come back, because the owner is another",
+                "{}: {} with a reference to this customer in {} {fate}, because the owner is another; an undo of the whole transaction mends that",
                 map.show_table(link.table),
-                count_of(rows, "deleted row"),
+                count_of(rows, noun),
                 map.show_columns(link)
             )
         };
-        self.neighbours.iter().map(describe).collect()
+        deleted.chain(detached).map(describe).collect()
     }
 
     /// Remembers the value of a row's type column, if it names no table.
@@ -394,7 +419,7 @@ impl LinkMap {
             keys.join(",")
         );
         Err(Fault::not_found(message)
-            .hint("check the key, or choose a time at which the row existed"))
+            .hint("check the key, or choose a time before the row was deleted"))
     }
 
     /// Returns the link with which a table's path goes on. A shorter way does not count if it does not decide.

@@ -17,7 +17,7 @@ use crate::constants::choose_constant;
 use crate::plan::make_mask;
 use crate::rules::{MaskRules, Rule};
 use crate::samples::{SampledValue, Samples};
-use crate::shapes;
+use crate::shapes::{self, CodeStyle};
 use crate::tables::{ColumnPurpose, MaskedColumn, MaskedTables};
 use crate::words::{
     contains, has, is_credential_table, is_credential_value, is_people_table, split_words,
@@ -243,6 +243,13 @@ impl<'a> Guesser<'a> {
             let values = self.samples.list_values(table, column);
             sampled_values::list_texts(&values).any(names::is_private)
         })
+    }
+
+    /// Returns how a column spells its codes.
+    pub(crate) fn find_style(&self, table: &QualifiedName, column: &MaskedColumn) -> CodeStyle {
+        CodeStyle::of(sampled_values::list_texts(
+            &self.samples.list_values(table, column),
+        ))
     }
 
     /// Returns a value of a column of roles that means an admin.

@@ -193,6 +193,16 @@ fn add_paths(
             guesser.make_json_mask(table, column)
         }
         (ColumnMask::Keep, Some(_)) if own.may_have_json() => JsonMask::of(Rule::Keep),
+        // Both ends of a foreign key must keep the same values.
+        (ColumnMask::Scramble(_, paths), None)
+            if paths.rule == Some(Rule::Codes)
+                && !column.is_referenced
+                && column.parents.is_empty() =>
+        {
+            let mut paths = paths.clone();
+            paths.style = guesser.find_style(table, column);
+            paths
+        }
         (_, None) => return Ok(mask),
         (_, Some((_, rule))) => {
             let what = format!(

@@ -14,11 +14,11 @@ impl MaskRules {
         columns.all(|(table, column)| self.find(table, &column.name).is_some())
     }
 
-    /// Whether a plan needs some rows of a table: to guess a rule, or to find the keys and constraints of a masked one.
+    /// Whether a plan needs some rows of a table: to guess a rule or the style of codes, or to find the keys and constraints of a masked one.
     pub fn needs_sample(&self, tables: &MaskedTables, table: &QualifiedName) -> bool {
         let is_kept = |column: &MaskedColumn| {
             self.find(table, &column.name)
-                .is_some_and(|own| matches!(own.rule, Rule::Keep | Rule::Codes))
+                .is_some_and(|own| own.rule == Rule::Keep)
         };
         tables
             .by_name

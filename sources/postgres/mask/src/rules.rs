@@ -17,7 +17,7 @@ pub(crate) const KEEP_ROWS: &str = "keep_rows";
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rule {
     Keep,
-    /// Keeps what [looks like a code](crate::shapes::is_constant), and scrambles any other text.
+    /// Keeps what [looks like a code](crate::shapes::CodeStyle::has), and scrambles any other text.
     Codes,
     Scramble,
     Email,

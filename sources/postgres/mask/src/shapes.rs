@@ -1,12 +1,15 @@
 //! Recognises texts by their shape.
 
 use regex::Regex;
+use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use crate::values::is_schedule;
 
 const MAX_CODE_LENGTH: usize = 80;
 const MAX_CODE_DIGITS: usize = 4;
+/// Fewer values do not show how a column spells its codes.
+const MIN_STYLED_VALUES: usize = 20;
 const MAX_NUMBERED_LENGTH: usize = 6;
 
 /// Time zones, locales with a region, media types and colours.
@@ -54,11 +57,50 @@ pub(crate) fn is_plain_code(text: &str) -> bool {
             .all(|word| word.is_empty() || is_code(word) && !is_name(word))
 }
 
-/// Whether a text is a name from a standard, one code, or two plain ones as in `in progress`.
-pub(crate) fn is_constant(text: &str) -> bool {
-    is_code(text)
-        || is_plain_code(text) && text.split([' ', ',']).count() <= 2
-        || is_standard_name(text)
+/// The ways of spelling that a column's codes do not use. Among `todo` and `done`, `Smith` is no code.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct CodeStyle {
+    /// One for each of [`SPELLINGS`].
+    is_foreign: [bool; SPELLINGS.len()],
+}
+
+const SPELLINGS: [fn(&str) -> bool; 4] = [
+    |text| text.starts_with(char::is_uppercase) && text.contains(char::is_lowercase),
+    |text| text.contains('.'),
+    |text| text.contains('-'),
+    |text| text.contains(' '),
+];
+
+impl CodeStyle {
+    /// Allows every spelling.
+    pub(crate) const ANY: Self = Self {
+        is_foreign: [false; SPELLINGS.len()],
+    };
+
+    /// Returns the style of the texts that repeat. Where few do, any text may be a code.
+    pub(crate) fn of<'a>(texts: impl Iterator<Item = &'a str>) -> Self {
+        let mut counts: HashMap<&str, usize> = HashMap::new();
+        texts.for_each(|text| *counts.entry(text).or_default() += 1);
+        let all: usize = counts.values().sum();
+        counts.retain(|_, count| *count > 1);
+        if counts.values().sum::<usize>() < MIN_STYLED_VALUES.max(all / 2) {
+            return Self::ANY;
+        }
+        Self {
+            is_foreign: SPELLINGS.map(|has| !counts.keys().any(|text| has(text))),
+        }
+    }
+
+    /// Whether a text is a name from a standard, or in this style one code, or two plain ones as in `in progress`.
+    pub(crate) fn has(self, text: &str) -> bool {
+        let is_foreign = SPELLINGS
+            .iter()
+            .zip(self.is_foreign)
+            .any(|(has, is_foreign)| is_foreign && has(text));
+        let is_constant =
+            is_code(text) || is_plain_code(text) && text.split([' ', ',']).count() <= 2;
+        is_constant && !is_foreign || is_standard_name(text)
+    }
 }
 
 /// Whether a word ends with a number, as logins and passwords do. Short ones such as `sha256` are codes.

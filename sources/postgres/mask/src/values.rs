@@ -21,7 +21,6 @@ use holdfast_types::mask::MaskSecret;
 use crate::column_type::{ColumnType, ValueType};
 use crate::permutation::{Scrambler, Symbol};
 use crate::rules::Rule;
-use crate::shapes::is_constant;
 
 const MIN_STORED_TEXT: usize = 8;
 
@@ -171,7 +170,7 @@ impl ValueMasker {
 
     fn write_text(&mut self, text: &str, paths: &JsonMask, out: &mut Vec<u8>) {
         if paths.rule == Some(Rule::Codes) {
-            return if is_constant(text) {
+            return if paths.style.has(text) {
                 out.extend(text.as_bytes());
             } else {
                 self.write_text(text, &JsonMask::default(), out);

@@ -24,7 +24,8 @@ use holdfast_types::{Fault, RowSum};
 
 use self::database::DatabaseFinisher;
 use self::late_keys::LateKeys;
-use self::related_objects::{RelatedObjects, publish_tables};
+pub(crate) use self::related_objects::RelatedObjects;
+use self::related_objects::publish_tables;
 use crate::database_destination::find_destination;
 use crate::early_opening::{EarlyOpening, has_opened_whole};
 use crate::plan::definitions::read_definitions;

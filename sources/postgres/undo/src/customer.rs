@@ -350,12 +350,18 @@ impl Narrowing {
                 ) {
                     (Owner::Customer, _) => own.kept.extend([pair.number]),
                     (Owner::Another, _) => {
-                        if let [Some(row), None] = Side::BOTH.map(|side| pair.row(side)) {
-                            self.doubts.note_deleted_neighbour(
+                        match Side::BOTH.map(|side| pair.row(side).map(RowValues::of)) {
+                            [Some(old), None] => self.doubts.note_deleted_neighbour(
                                 &graphs[0],
                                 &mut own.binding,
-                                &RowValues::of(row),
-                            );
+                                &old,
+                            ),
+                            [Some(old), Some(new)] => self.doubts.note_detached_neighbour(
+                                &graphs[0],
+                                &mut own.binding,
+                                [&old, &new],
+                            ),
+                            [None, _] => {}
                         }
                     }
                     (Owner::Nobody, _) => {

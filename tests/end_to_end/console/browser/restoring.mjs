@@ -326,6 +326,7 @@ export async function withKmsKey({ page, checkLooks }, { password, kms, time }) 
   await page.getByLabel("Back to the time").fill(new Date(time).toLocaleTimeString("en-GB", { timeZone: "Asia/Kolkata" }));
   await page.getByRole("button", { name: "Plan its undo" }).click();
   await page.getByText("1 to put back").waitFor();
+  assert.match(page.url(), /since=.*Z/);
   await page.goBack();
   await page.getByRole("link", { name: "Undo all that match" }).click();
   assert(!page.url().includes(kms));

@@ -23,7 +23,7 @@ struct Acceptance {
     applies: fn(&Circumstances, Option<Group>) -> bool,
 }
 
-const ACCEPTED: [Acceptance; 13] = [
+const ACCEPTED: [Acceptance; 14] = [
     Acceptance {
         reason: "the log lacks the rows of some kinds of table",
         texts: &[
@@ -45,6 +45,13 @@ const ACCEPTED: [Acceptance; 13] = [
             "was added at about that time",
         ],
         applies: |check, group| check.needs_log && check.has_ddl(group),
+    },
+    Acceptance {
+        reason: "the server cannot read a circle of negative radius from the log's text",
+        texts: &["does not record the state"],
+        applies: |check, group| {
+            check.needs_log && group.is_some_and(|own| check.circle_groups.contains(&own))
+        },
     },
     Acceptance {
         reason: "the log does not say when a sequence was set back",
@@ -144,6 +151,8 @@ pub(super) struct Circumstances {
     unvalidated_groups: BTreeSet<Group>,
     /// The groups that call `setval` between the backup before the moment, and the backup or point after it.
     reseeded_groups: BTreeSet<Group>,
+    /// The groups that have computed a circle, whose radius no input function has checked.
+    circle_groups: BTreeSet<Group>,
     /// Whether something in that time concerns all groups: such DDL, or a server's or follower's end.
     has_general_change: bool,
 }
@@ -163,16 +172,17 @@ impl Circumstances {
             .iter()
             .position(|step| is_backup(step) || is_point(step));
         let end = length.map_or(script.steps.len(), |length| mark.step + length);
-        let is_unvalidated = |step: &&Step| {
-            step.statement()
-                .is_some_and(|statement| statement.sql.contains("NOT VALID"))
+        let find_groups = |steps: &[Step], words: &str| {
+            let has_words = |step: &&Step| {
+                step.statement()
+                    .is_some_and(|statement| statement.sql.contains(words))
+            };
+            steps
+                .iter()
+                .filter(has_words)
+                .filter_map(Step::group)
+                .collect()
         };
-        let unvalidated = earlier.iter().filter(is_unvalidated);
-        let is_reseed = |step: &&Step| {
-            step.statement()
-                .is_some_and(|statement| statement.sql.contains("SETVAL"))
-        };
-        let reseeds = script.steps[start..end].iter().filter(is_reseed);
         let mut circumstances = Self {
             reader,
             needs_log: mark.needs_log(),
@@ -183,8 +193,9 @@ impl Circumstances {
                 tables.map(|table| Group::named_in(table)).collect()
             }),
             changed_groups: BTreeSet::new(),
-            unvalidated_groups: unvalidated.filter_map(Step::group).collect(),
-            reseeded_groups: reseeds.filter_map(Step::group).collect(),
+            unvalidated_groups: find_groups(earlier, "NOT VALID"),
+            reseeded_groups: find_groups(&script.steps[start..end], "SETVAL"),
+            circle_groups: find_groups(earlier, "circle("),
             has_general_change: false,
         };
         // A role can publish only the tables that it owns.
@@ -290,6 +301,7 @@ mod tests {
             changed_groups: BTreeSet::new(),
             unvalidated_groups: BTreeSet::new(),
             reseeded_groups: BTreeSet::new(),
+            circle_groups: BTreeSet::new(),
             has_general_change: false,
         };
         let problem = Finding::new(FindingKind::Complaint, problem);

@@ -33,7 +33,7 @@ pub(super) enum Treatment {
 
 /// Returns the rule for values that are kept. Later rows may have free text where the sample has only codes.
 pub(super) fn choose_keeping(values: &[SampledValue<'_>]) -> Rule {
-    let is_constant = |value: &SampledValue<'_>| matches!(value, SampledValue::Text(text) if shapes::is_constant(text));
+    let is_constant = |value: &SampledValue<'_>| matches!(value, SampledValue::Text(text) if shapes::CodeStyle::ANY.has(text));
     if values.iter().all(is_constant) {
         Rule::Codes
     } else {

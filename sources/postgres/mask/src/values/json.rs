@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use super::{ValueMasker, forms, letters, numbers};
 use crate::constants::print_jsonb;
 use crate::rules::Rule;
-use crate::shapes::is_constant;
+use crate::shapes::CodeStyle;
 
 /// The step of a path that stands for every key.
 pub(crate) const ANY_KEY: &str = "*";
@@ -25,12 +25,15 @@ pub(crate) struct JsonMask {
     pub(crate) rule: Option<Rule>,
     /// Whether the keys of an object here are data, as in `{"ann": "editor"}`.
     pub(crate) is_map: bool,
+    /// For a whole column with the rule `codes`.
+    pub(crate) style: CodeStyle,
     members: BTreeMap<String, JsonMask>,
 }
 
 static NO_PATHS: JsonMask = JsonMask {
     rule: None,
     is_map: false,
+    style: CodeStyle::ANY,
     members: BTreeMap::new(),
 };
 
@@ -213,7 +216,7 @@ impl<'a> JsonWriter<'a> {
         let start = self.out.len();
         if *rule == Rule::Email {
             letters::write_address(&self.masker.scrambler, text, self.out);
-        } else if *rule == Rule::Codes && is_constant(text) {
+        } else if *rule == Rule::Codes && CodeStyle::ANY.has(text) {
             self.out.extend(text.as_bytes());
         } else {
             self.masker.write_text(text, &NO_PATHS, self.out);

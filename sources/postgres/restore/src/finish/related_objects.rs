@@ -23,7 +23,7 @@ use super::excess_rights;
 use crate::plan::definitions::DatabaseSchema;
 use crate::plan::patterns::KINDS;
 use crate::select::SelectedDatabase;
-use crate::{RestoreServer, StagedTable, TableRestore, TargetFacts, exists, limit_rights};
+use crate::{Finding, RestoreServer, StagedTable, TableRestore, TargetFacts, exists, limit_rights};
 
 const CONTEXT: &str = "cannot inspect the objects related to the restored tables";
 
@@ -41,7 +41,7 @@ const MAX_TABLES_WITH_NEXT_STEPS: usize = 3;
 
 /// The schemas, foreign keys and other objects related to the restored tables.
 #[derive(Debug, Default)]
-pub(super) struct RelatedObjects {
+pub(crate) struct RelatedObjects {
     /// The statements that recreate each schema that tables return to.
     schemas: BTreeMap<String, String>,
     /// Other tables' foreign keys to the restored tables.
@@ -133,6 +133,54 @@ impl RelatedObjects {
         })
     }
 
+    /// Lists the foreign keys and the other objects that the database lacks, each with the SQL that recreates it.
+    async fn list_missing(&self, session: &Session) -> Result<[Vec<(&String, &str)>; 2], Fault> {
+        let mut keys = Vec::new();
+        let mut others = Vec::new();
+        for key in &self.keys {
+            if let Some(remedy) = key.missing(session).await? {
+                keys.push((&key.object, remedy));
+            }
+        }
+        for other in &self.others {
+            let is_missing = match &other.view {
+                _ if self.schemas.contains_key(&other.schema) => true,
+                Some(view) => !exists(session, "to_regclass", view).await?,
+                None => false,
+            };
+            if is_missing {
+                others.push((&other.object, other.remedy.as_str()));
+            }
+        }
+        Ok([keys, others])
+    }
+
+    /// Returns what a dry run says about the objects that will still be missing.
+    pub(crate) async fn foresee(mut self, session: &Session) -> Result<Vec<Finding>, Fault> {
+        self.forget_existing_schemas(session).await?;
+        let missing = self.list_missing(session).await?.concat();
+        let describe = |(object, remedy): (&String, &str)| {
+            Finding::changed(
+                object.clone(),
+                "is missing too, and a restore changes no live table",
+            )
+            .help(format!("afterwards, recreate it: {remedy}"))
+        };
+        Ok(missing
+            .into_iter()
+            .take(KEYS + NAMED)
+            .map(describe)
+            .collect())
+    }
+
+    async fn forget_existing_schemas(&mut self, session: &Session) -> Result<(), Fault> {
+        let there = "SELECT nspname FROM pg_catalog.pg_namespace";
+        for row in query_rows(session, CONTEXT, there).await? {
+            self.schemas.remove(&row.text(0));
+        }
+        Ok(())
+    }
+
     /// Notes the objects that are still missing, and the possible next steps. `are_as_they_were` is
     /// true if the recreated schemas got their owners and privileges.
     async fn note_next_steps(
@@ -152,23 +200,7 @@ format!(
                 )
 });
         }
-        let mut keys = Vec::new();
-        let mut others = Vec::new();
-        for key in &self.keys {
-            if let Some(remedy) = key.missing(session).await? {
-                keys.push((&key.object, remedy));
-            }
-        }
-        for other in &self.others {
-            let is_missing = match &other.view {
-                _ if self.schemas.contains_key(&other.schema) => true,
-                Some(view) => !exists(session, "to_regclass", view).await?,
-                None => false,
-            };
-            if is_missing {
-                others.push((&other.object, other.remedy.as_str()));
-            }
-        }
+        let [keys, others] = self.list_missing(session).await?;
         for (object, remedy) in keys.iter().take(KEYS).chain(others.iter().take(NAMED)) {
             notes.add(format!(
                 "{object} is also missing; to recreate it: {remedy}"
@@ -205,10 +237,7 @@ pub(super) async fn publish_tables(
     mut related: RelatedObjects,
 ) -> Result<(), Fault> {
     let session = server.local_session(&database.name).await?;
-    let there = "SELECT nspname FROM pg_catalog.pg_namespace";
-    for row in query_rows(&session, CONTEXT, there).await? {
-        related.schemas.remove(&row.text(0));
-    }
+    related.forget_existing_schemas(&session).await?;
     excess_rights::revoke(tables, restore).await?;
     let are_as_they_were = tables.publish_into(&related.schemas).await?;
     for attachment in &related.attachments {

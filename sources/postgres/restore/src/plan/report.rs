@@ -5,12 +5,14 @@ use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::condition::try_condition;
+use super::definitions::read_definitions;
 use super::speed::advise;
 use super::{ObjectPlan, patterns, plan_restore};
+use crate::finish::RelatedObjects;
 use crate::resources::Resources;
 use crate::select::TargetDatabase;
 use crate::test_owners::fit_to_role;
-use crate::{Finding, PlanLevel};
+use crate::{Finding, PlanLevel, TargetFacts};
 
 /// The maximum number of unchanged objects that are listed per database. The rest are only counted.
 const FINE_NAMED: usize = 1000;
@@ -256,6 +258,32 @@ pub(crate) async fn check_restore(
     check
         .shortfalls
         .retain(|shortfall| named.insert(shortfall.names.clone()));
+    if plan.refuse().is_ok() {
+        let target = TargetFacts::read(&maintenance).await?;
+        for database in &selection.databases {
+            let TargetDatabase::Existing(tables) = &database.into else {
+                continue;
+            };
+            let server = &resources.server;
+            // The plan reports a missing database.
+            let Ok(session) = server.local_session(&database.name).await else {
+                continue;
+            };
+            let definitions = Box::pin(read_definitions(
+                server,
+                restore,
+                database,
+                &target,
+                layer_reader,
+            ))
+            .await?;
+            let related = RelatedObjects::of(restore, database, tables, &definitions, &target)?;
+            let findings = Box::pin(related.foresee(&session)).await?.into_iter();
+            check
+                .findings
+                .extend(findings.map(|finding| check_finding(Some(&database.name), finding)));
+        }
+    }
     check.findings.extend(plan.report());
     for database in selection
         .databases
