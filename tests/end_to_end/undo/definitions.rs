@@ -112,3 +112,30 @@ async fn a_changed_definition_is_carried_or_refused_by_name(shop: &FollowedDatab
     cluster.command(&["sql", &accepting]).assert_ok();
     assert_eq!(shop.psql("SELECT count(*) FROM people"), "20");
 }
+
+/// Does what PostgreSQL 15.20 does when `sales.customer` gets another type, for the servers that do not.
+const MARK_LATER_COLUMNS: &str =
+    "UPDATE pg_attribute SET attoptions = ARRAY['pg_attver=' || txid_current()]
+    WHERE attrelid = 'sales'::regclass AND attnum >= 2";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_columns_behind_a_converted_one_stop_an_undo_only_if_they_were_converted_too() {
+    let shop = FollowedDatabase::new(&format!("{SHOP}; ALTER TABLE sales DROP twice")).await;
+    let first = shop.commit("DELETE FROM customers WHERE id = 1").await;
+    let second = shop.commit("DELETE FROM customers WHERE id = 2").await;
+    shop.run_to_point("").await;
+    shop.run_to_point(&format!(
+        "BEGIN; UPDATE sales SET total = 0 WHERE id = 5; COMMIT;
+        ALTER TABLE sales ALTER customer TYPE int8; {MARK_LATER_COLUMNS}"
+    ))
+    .await;
+    shop.undo(&first, &["--yes"]).assert_ok();
+    assert_eq!(shop.psql("SELECT count(*) FROM sales"), "190");
+
+    shop.run_to_point(&format!(
+        "ALTER TABLE sales ALTER total TYPE numeric USING total * 100, ALTER customer TYPE int; {MARK_LATER_COLUMNS}"
+    ))
+    .await;
+    let refused = shop.undo(&second, &["--yes"]);
+    assert_ends(&refused, 4, "the values of total changed");
+}

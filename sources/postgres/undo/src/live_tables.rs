@@ -33,6 +33,9 @@ pub(crate) struct LiveColumn {
     pub(crate) base_type: Option<String>,
     /// The transaction that last wrote its definition.
     pub(crate) definition_xid: u32,
+    /// Whether it has the `pg_attver` of an earlier column. In PostgreSQL 15.20, a change of one column's type writes a
+    /// new one into the definitions of all columns from that one on.
+    pub(crate) shares_version: bool,
     /// The number of the stored column whose values it takes, or zero.
     pub(crate) stored_attnum: i16,
     /// Whether the stored column was dropped, and this one was added again in its place.
@@ -57,6 +60,7 @@ impl LiveColumn {
             added_value: None,
             base_type: None,
             definition_xid: 0,
+            shares_version: false,
             stored_attnum: former.attnum,
             has_returned: false,
             future_value: Some(format!("NULL::{}", former.type_name)),
@@ -154,6 +158,7 @@ impl LiveTable {
                 added_value: row.get("added_value"),
                 base_type: row.get("base_type"),
                 definition_xid: row.get("definition_xid"),
+                shares_version: row.get("shares_version"),
                 stored_attnum: row.get("attnum"),
                 has_returned: false,
                 future_value: None,

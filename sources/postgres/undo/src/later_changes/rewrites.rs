@@ -7,7 +7,7 @@ use holdfast_postgres_history::windows::DatabaseHistory;
 use holdfast_postgres_layer::catalog::RelationEntry;
 use holdfast_postgres_server::layout::{Layout, Oid};
 use holdfast_postgres_server::tuple::Tuple;
-use holdfast_types::Fault;
+use holdfast_types::{Fault, Millis};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,11 +16,15 @@ use crate::UndoTable;
 use crate::columns::ColumnMatch;
 use crate::comparison::UndoComparison;
 use crate::difference::{RowMarker, Side, TableDifference, TableState};
+use crate::later_writes::WriteFilter;
 use crate::live_tables::{LiveColumn, LiveTable};
 use crate::planner::evidence::{Rewrite, RewrittenValues};
 use crate::planner::row_marks::RowMarks;
 use crate::planner::timeline::Timeline;
 use crate::state_pairs::MAX_COMMIT_DELAY;
+
+/// How far a state's time usually lies from that of its snapshot, at most.
+const SNAPSHOT_SLACK: Millis = Millis(2000);
 
 /// A table in a whole state of one of the chains.
 struct StoredState<'a> {
@@ -100,6 +104,13 @@ impl StoredState<'_> {
             || snapshot.is_some_and(|snapshot| !snapshot.sees(live.definition_xid))
     }
 
+    /// Whether the change of an earlier column explains why its definition was written.
+    fn is_bystander(&self, live: &LiveColumn) -> bool {
+        let stored = self.layout().column(live.column.attnum);
+        live.shares_version
+            && stored.is_some_and(|(_, stored)| stored.type_name == live.column.type_name)
+    }
+
     async fn open(&self) -> Result<Option<TableState<'_>>, Fault> {
         let chain = self.history.chain;
         let Available(table) = self.history.open_whole(&self.table).await? else {
@@ -109,11 +120,13 @@ impl StoredState<'_> {
     }
 }
 
-/// Compares the `altered` columns in the states before and after a rewrite.
+/// Compares the `altered` columns in the states before and after a rewrite. A bystander counts only if more rows differ
+/// than the application wrote between these states, which are `logged_rows`.
 async fn compare_values(
     [before, after]: [&StoredState<'_>; 2],
     live: &LiveTable,
     altered: &[&LiveColumn],
+    logged_rows: u64,
 ) -> Result<RewrittenValues, Fault> {
     let Ok(mut columns) = ColumnMatch::find([before.layout(), after.layout()], live, None) else {
         return Ok(RewrittenValues::Unknown);
@@ -150,7 +163,12 @@ async fn compare_values(
             difference.updated_columns.contains(&place) || identifies_row && has_replaced_rows
         })
     };
-    let names = altered.iter().map(|live| &live.column.name);
+    let is_unexplained = counts.updated + counts.deleted.min(counts.inserted) > logged_rows;
+    let suspects = || {
+        let all = altered.iter();
+        all.filter(|live| is_unexplained || !before.is_bystander(live))
+    };
+    let names = suspects().map(|live| &live.column.name);
     let changed: Vec<String> = names.filter(|name| is_changed(name)).cloned().collect();
     let witnesses = witnesses.lock();
     let is_varied = |live: &&LiveColumn| {
@@ -159,7 +177,7 @@ async fn compare_values(
     };
     Ok(if !changed.is_empty() {
         RewrittenValues::Changed(changed)
-    } else if witnesses.rows > counts.deleted && altered.iter().all(is_varied) {
+    } else if witnesses.rows > counts.deleted && suspects().all(is_varied) {
         RewrittenValues::Unchanged
     } else {
         RewrittenValues::Unknown
@@ -167,6 +185,23 @@ async fn compare_values(
 }
 
 impl UndoComparison<'_> {
+    /// Counts the rows that were updated or deleted between two states.
+    async fn count_logged_rows(
+        &self,
+        [before, after]: [&StoredState<'_>; 2],
+        timeline: &Timeline<'_>,
+    ) -> Result<u64, Fault> {
+        let filter = WriteFilter {
+            table: timeline.table.clone(),
+            count: |counts| counts.updated + counts.deleted,
+            min_rows: 1,
+            since: before.table.state.time.minus(SNAPSHOT_SLACK),
+            until: after.table.state.time.plus(SNAPSHOT_SLACK),
+        };
+        let writes = self.list_later_writes(&filter).await?;
+        Ok(writes.iter().map(|write| write.rows).sum())
+    }
+
     /// `stored` is the table after the changes, which have `truncated` it or not.
     pub(super) async fn find_rewrite(
         &self,
@@ -193,7 +228,7 @@ impl UndoComparison<'_> {
                     || table.difference.updated_columns.contains(&place)
             })
         };
-        let altered: Vec<&LiveColumn> = live
+        let mut altered: Vec<&LiveColumn> = live
             .columns
             .iter()
             .filter(|column| is_written(&column.column.name) && before.precedes_definition(column))
@@ -219,9 +254,21 @@ impl UndoComparison<'_> {
             return Ok(None);
         }
         let values = match &after {
-            Some(after) => Box::pin(compare_values([&before, after], live, &altered)).await?,
+            Some(after) => {
+                let logged_rows = self.count_logged_rows([&before, after], timeline).await?;
+                Box::pin(compare_values(
+                    [&before, after],
+                    live,
+                    &altered,
+                    logged_rows,
+                ))
+                .await?
+            }
             None => RewrittenValues::Unknown,
         };
+        if after.is_some() {
+            altered.retain(|column| !before.is_bystander(column));
+        }
         let is_widened_key = |column: &&LiveColumn| {
             let old = stored.column(column.column.attnum);
             table.key_names().any(|key| *key == column.column.name)

@@ -6,6 +6,10 @@ SELECT attnum AS attnum,
        attnotnull AS not_null,
        (SELECT typtype = 'e' FROM pg_type WHERE oid = atttypid) AS is_enum,
        xmin::text::oid AS definition_xid,
+       EXISTS (SELECT FROM unnest(own.attoptions) AS mark, pg_attribute AS earlier
+               WHERE starts_with(mark, 'pg_attver=')
+                 AND earlier.attrelid = own.attrelid AND earlier.attnum < own.attnum
+                 AND mark = ANY (earlier.attoptions)) AS shares_version,
        attgenerated <> '' AS is_generated,
        attidentity = 'a' AS is_fixed,
        atthasdef
@@ -26,6 +30,6 @@ SELECT attnum AS attnum,
             UNION ALL
             SELECT typbasetype, typtypmod, depth + 1 FROM bases JOIN pg_type USING (oid) WHERE typtype = 'd')
         SELECT format_type(oid, typmod) FROM bases WHERE depth > 0 ORDER BY depth DESC LIMIT 1) AS base_type
-FROM pg_attribute
+FROM pg_attribute AS own
 WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped
 ORDER BY attnum
