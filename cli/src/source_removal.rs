@@ -292,6 +292,13 @@ impl Holdings {
             )
         };
         let mut items: Vec<_> = stores.into_iter().map(backups).collect();
+        let refreshes = self.schedules.iter().flat_map(|schedule| &schedule.refresh);
+        items.extend(refreshes.map(|refresh| {
+            format!(
+                "the masked copy on the server of {}, which nothing refreshes from now on",
+                refresh.into_source
+            )
+        }));
         if self
             .schedules
             .iter()

@@ -71,6 +71,13 @@ pub(super) async fn run(context: &Context, arguments: RefreshArgs) -> Result<Exi
         let trial = (!full.newest_backup.is_empty()).then_some(trial);
         Box::pin(register(&api, own_source, member, trial)).await?;
     }
+    let is_moved = !before.database.is_empty() && before.database != refresh.database;
+    let moved = is_moved.then(|| {
+        format!(
+            "the refresh now goes to database {}, and no longer to {}",
+            refresh.database, before.database
+        )
+    });
     if refresh == before {
         let request = v1::ControlScheduleRequest {
             schedule: full.id,
@@ -80,7 +87,11 @@ pub(super) async fn run(context: &Context, arguments: RefreshArgs) -> Result<Exi
     } else {
         save(&api, &full, refresh).await?;
     }
-    follow_next(context, &api, &full).await
+    let exit = follow_next(context, &api, &full).await;
+    if let Some(note) = moved {
+        context.output.warning(&note);
+    }
+    exit
 }
 
 async fn fetch_full(api: &dyn ControlApi, name: &str) -> Result<v1::Schedule, Fault> {

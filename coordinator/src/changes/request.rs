@@ -167,7 +167,8 @@ impl ChangeRequest {
             return Err(Fault::invalid(format!(
                 "the period starts at {}, which is not before its end",
                 scope.since
-            )));
+            ))
+            .hint("check its time zone: the console may show another one than this machine has"));
         }
         Ok(Self {
             collection: Collection::to_restore(core, &wire.collection, &wire.more_collections)?,

@@ -30,6 +30,14 @@ impl Zone {
             // Use the cluster's clock, which may be behind the local one.
             return Ok(AsOf::Ago(Millis(0)));
         }
+        if text.contains(':')
+            && text
+                .chars()
+                .all(|own| own.is_ascii_digit() || ":.".contains(own))
+        {
+            return Err(Fault::invalid(format!("\"{text}\" is not a time of day"))
+                .hint("write one from 00:00 to 23:59:59"));
+        }
         if let Some(micros) = parse_interval(&text) {
             return ago(micros, &text);
         }
@@ -169,6 +177,7 @@ mod tests {
             ("soon", "neither"),
             ("", "neither"),
             ("12", "neither"),
+            ("25:61", "time of day"),
             ("12/22/2026 06:00", "year-month-day"),
         ] {
             let fault = Zone::utc().as_of(text, now()).expect_err(text);

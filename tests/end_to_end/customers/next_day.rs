@@ -108,6 +108,30 @@ async fn only_the_deletion_is_undone() {
     );
 }
 
+#[tokio::test]
+async fn a_plan_says_how_to_pass_over_an_earlier_deletion_of_an_unknown_owner() {
+    let teams = Teams::begin(SAAS).await;
+    // The log lacks the rows from a rewrite to the next complete point, which cannot fall into all of these gaps.
+    for table in ["usages", "scheduled_emails", "payments"] {
+        teams.shop.sql(&format!(
+            "INSERT INTO {table} VALUES (2, 2); BEGIN; ALTER TABLE {table} ALTER id TYPE int8; COMMIT;
+            DELETE FROM {table} WHERE id = 2"
+        ));
+    }
+    teams.commit("DELETE FROM tasks WHERE id = 1");
+    let server = teams.shop.server.dsn_as("app", "shop");
+    let planning = format!("holdfast undo ./c --to {server} --for accounts=1 --since '1 day ago'");
+    let plan = teams.shop.types(&planning);
+    let printed = format!("{}{}", plan.stdout, plan.stderr);
+    let (_, rest) = printed.split_once("begin the period at ").expect(&printed);
+    let since = rest.lines().next().expect("a time");
+
+    let undone = teams.undo(&format!("--for accounts=1 --since '{since}'"));
+    undone.assert_ok();
+    assert!(!format!("{undone:?}").contains("begin the period at"));
+    assert_eq!(teams.shop.sql("SELECT count(*) FROM notes"), "30");
+}
+
 const MEMBERS: &str = "
 CREATE ROLE app LOGIN CREATEDB; ALTER DATABASE shop OWNER TO app; GRANT ALL ON SCHEMA public TO app; SET ROLE app;
 CREATE TABLE accounts (id int PRIMARY KEY); CREATE TABLE users (id int PRIMARY KEY);

@@ -99,7 +99,7 @@ async fn a_promoted_standby_that_synchronises_slots_continues_the_chain() {
     command.process.kill();
 
     let from = command.directory.path("backups");
-    let chains = run(&["backups", "list", &from, "--json"]).json();
+    let chains = run(&["backups", "list", &from, "--local", "--json"]).json();
     assert_eq!(
         chains["chains"].as_array().map(Vec::len),
         Some(1),

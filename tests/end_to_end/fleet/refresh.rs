@@ -84,7 +84,7 @@ async fn staging_is_refreshed_and_a_stale_mask_touches_neither_it_nor_the_tests(
     let narrowed = format!(
         "{refresh} --to {address} --for users=1 --link '?t=' --accept links --exclude-table-data t --run-sql '' --same-masks"
     );
-    fleet.types(&narrowed).assert_ok();
+    assert_ends(&fleet.types(&narrowed), 0, "no longer to nightly");
     let name = staging.psql("demo", "SELECT name FROM users");
     assert_eq!(name.len(), "Ada Lovelace".len());
     let production = format!("holdfast refresh shop --to {}", server.dsn("shop"));

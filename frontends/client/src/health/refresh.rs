@@ -29,7 +29,7 @@ pub(super) fn report(schedule: &v1::Schedule, found: &mut Problems) {
             .next()
             .map(|hint| format!("{hint}; then "));
         let remedy = format!(
-            "{}run it again: holdfast refresh {id}; if the mask lacks lines, `--mask FILE` prints them, and then hands the file over; with a fleet file, holdfast apply",
+            "{}run it again: holdfast refresh {id}; after a change of the mask, add `--mask FILE`, which also prints any lines that it lacks; with a fleet file, holdfast apply",
             first.unwrap_or_default()
         );
         found.add(

@@ -75,9 +75,12 @@ fn cut(text: &str) -> String {
         return text.to_owned();
     }
     // The last part of a chain of errors is its cause.
-    if let Some((head, cause)) = text.rsplit_once(": ")
+    // A last part of one word is the object of the part before it.
+    let parts = text
+        .rmatch_indices(": ")
+        .map(|(at, _)| (&text[..at], &text[at + 2..]));
+    if let Some((head, cause)) = parts.take(2).find(|(_, cause)| cause.contains(' '))
         && cause.len() <= SHORT
-        && cause.contains(' ')
         && !cause.contains('%')
     {
         return format!("{}: {cause}", cut_end(head));
@@ -143,6 +146,8 @@ mod tests {
             "cannot follow the database: ".repeat(9)
         );
         let shown = cut(&long);
+        let cause = "the mask has no rule for 1 column: users.phone";
+        assert!(cut(&format!("{long}: {cause}")).ends_with(cause));
         assert!(shown.len() < long.len() && shown.ends_with(": password authentication failed"));
     }
 

@@ -18,7 +18,7 @@ const FIELDS: [(&str, &str); 13] = [
     ("fire-triggers", "Let triggers and rules fire"),
     ("for", "The customer's row"),
     ("into-db", "Into the database"),
-    ("kind", "Undo"),
+    ("kind", "Undo, in Bring one customer back"),
     ("link", "Links"),
     ("new-db-name", "Restore under the name"),
     ("new-table-name", "Restore under the name"),

@@ -7,7 +7,7 @@ use holdfast_postgres_history::transaction_test::TransactionTest;
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_types::changes::{ChangeFilter, ChangeScope, TransactionSummary};
 use holdfast_types::undo::TransactionChoice;
-use holdfast_types::{Fault, count_of};
+use holdfast_types::{Fault, Timestamp, count_of};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -22,8 +22,8 @@ struct SortedTransactions {
     /// Those, and all that deleted rows of an unknown owner. Such a row comes back only if it turns out to be the
     /// customer's, or a parent of its rows.
     needed: BTreeSet<u64>,
-    /// Whether any of the latter rows may be the customer's.
-    has_unjudged: bool,
+    /// The times of those among the latter whose rows may be the customer's.
+    unjudged: BTreeSet<Timestamp>,
     /// The ids of those whose deletions are no losses.
     edits: Vec<String>,
     /// The number of all that changed its rows, and stay.
@@ -62,7 +62,8 @@ impl SortedTransactions {
                     judged.unread_tables.contains(name) || map.find_forgotten_path(table).is_some();
                 if is_unjudged || !map.has_path(table) || judged.untyped.contains(&commit) {
                     self.needed.insert(commit);
-                    self.has_unjudged |= is_unjudged || judged.untyped.contains(&commit);
+                    let is_open = is_unjudged || judged.untyped.contains(&commit);
+                    self.unjudged.extend(is_open.then_some(transaction.time));
                 }
             }
         }
@@ -70,6 +71,12 @@ impl SortedTransactions {
 
     fn describe_staying(&self) -> Vec<String> {
         let mut notes = Vec::new();
+        let first = self.own.listed.values().next();
+        if let Some(last) = first.and_then(|first| self.unjudged.range(..first.time).next_back()) {
+            notes.push(format!(
+                "before the customer's deletions, other rows were deleted whose owner the log does not show, which may stop this undo; if they were not its own, begin the period at {last}"
+            ));
+        }
         if !self.edits.is_empty() {
             notes.push(format!(
                 "these transactions ended an access, used up or replaced rows, or were a deploy, and stay unless --transaction names them: {}",
@@ -111,7 +118,7 @@ impl UndoneChanges<'_> {
         })
         .await?;
         let notes = sorted.describe_staying();
-        if sorted.own.count == 0 && !sorted.has_unjudged {
+        if sorted.own.count == 0 && sorted.unjudged.is_empty() {
             let holes = self.history.describe_holes(scope.since, scope.until);
             let mut parts = vec![format!(
                 "the customer has deleted nothing from {} to {}",
