@@ -50,13 +50,14 @@ const META_SEED: u32 = 1;
 /// The hunt's seeds that a change must pass. They have no follower and no race.
 const HUNT_SEEDS: [u64; 2] = [2, 6];
 /// The scripts in `tests/hunt/closed/` that a change must pass. The long checks play all.
-const HUNT_SCRIPTS: [&str; 7] = [
+const HUNT_SCRIPTS: [&str; 8] = [
     "forms-of-values",
     "history-of-a-row-whose-table-had-no-key-in-an-older-chain",
     "points-of-scanned-tables",
     "rules-of-incrementals",
     "undo-beside-a-table-that-left-the-publication",
     "undo-beside-a-new-unlogged-table",
+    "undo-of-an-insertion-beside-a-dropped-sibling",
     "undo-of-every-kind-of-write",
 ];
 

@@ -47,6 +47,15 @@ struct LastRows {
     changes: Option<TableDifference>,
 }
 
+impl LastRows {
+    fn count(&self) -> u64 {
+        // A difference leads from the rows that come back to those that they replace.
+        let changes = self.changes.as_ref().map(|own| own.counts);
+        let changes = changes.unwrap_or_default();
+        (self.base.counts.deleted + changes.deleted).saturating_sub(changes.inserted)
+    }
+}
+
 /// A dropped table that comes back.
 pub(crate) struct ReturningTable {
     pub(crate) layout: Layout,
@@ -117,19 +126,10 @@ impl ReturningTable {
     }
 
     pub(crate) fn count_rows(&self) -> TableUndo {
-        // A difference leads from the rows that come back to those that they replace.
-        let changes = self
-            .rows
-            .changes
-            .as_ref()
-            .map(|own| own.counts)
-            .unwrap_or_default();
-        let inserted =
-            (self.rows.base.counts.deleted + changes.deleted).saturating_sub(changes.inserted);
         TableUndo {
             table: self.layout.qualified_name().to_string(),
             rows: RowCounts {
-                inserted,
+                inserted: self.rows.count(),
                 ..RowCounts::default()
             },
             conflicts: 0,
@@ -271,15 +271,18 @@ impl UndoneChanges<'_> {
         {
             return Ok(());
         }
-        let is_certain = match dropper {
+        let copies = self.count_possible_copies(layout);
+        let may_be_undone = match dropper {
             Dropper::Undone => true,
-            Dropper::Unknown => self.has_copy_of(layout),
+            Dropper::Unknown => !copies.is_empty(),
             Dropper::OtherMigration => false,
         };
         let mut rows = None;
-        if is_certain && live.get::<_, bool>("is_allowed") {
+        if may_be_undone && live.get::<_, bool>("is_allowed") {
             rows = Box::pin(self.read_last_rows(layout, step, since)).await?;
         }
+        // An ordinary insertion into a sibling, such as another tenant's table, is no copy.
+        let rows = rows.filter(|rows| dropper == Dropper::Undone || copies.contains(&rows.count()));
         let own_name = ShortfallKind::Schema.name(&name);
         let Some(rows) = rows else {
             let is_named = work
@@ -328,19 +331,17 @@ impl UndoneChanges<'_> {
         )
     }
 
-    /// Whether the undone transactions have inserted rows into a table that could hold those of a dropped one.
-    fn has_copy_of(&self, dropped: &Layout) -> bool {
-        let mut filled = self
-            .tables
-            .iter()
-            .filter(|table| table.expected().is_some_and(|counts| counts.inserted > 0));
-        filled.any(|table| {
+    /// Counts the rows that the undone transactions have inserted into each table that could hold a dropped one's.
+    fn count_possible_copies(&self, dropped: &Layout) -> Vec<u64> {
+        let similar = self.tables.iter().filter(|table| {
             let mut layouts = self
                 .history
                 .list_layouts()
                 .filter(|own| own.oid == table.oid());
             layouts.any(|own| could_hold(own.columns.iter().map(|column| &column.name), dropped))
-        })
+        });
+        let counts = similar.filter_map(|table| Some(table.expected()?.inserted));
+        counts.filter(|rows| *rows > 0).collect()
     }
 
     /// Reads the rows that a table would have had at its drop without the undone transactions, if they are known.
