@@ -11,5 +11,5 @@ kubectl() {
 }
 . "$documented/kubernetes"
 until [ "$(holdfast status --json | grep -c '"voter": true\|"connected": true')" = 5 ]; do sleep 0.1; done
-[ "$(env -u HOLDFAST_KEY_FILE holdfast status >&2 || echo $?)" = 9 ]
+[ "$(setpriv --reuid nobody --regid nogroup --clear-groups env -u HOLDFAST_KEY_FILE holdfast status >&2 || echo $?)" = 9 ]
 sh -ex "$check/round_trip.sh" /var/backups/holdfast/shop
