@@ -14,8 +14,11 @@ use crate::notifications::receivers::{Alertmanager, TlsServers, Webhook};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
 async fn a_typed_kms_key_restores_and_undoes_from_a_bucket() {
-    let (node, server) = (Node::empty().await, Server::start(Options::default()));
-    let (store, bao, files) = (Seaweed::shared(), Bao::start(), TestDirectory::create());
+    let node = Node::empty().await;
+    let server = Server::start(Options::default());
+    let store = Seaweed::shared();
+    let bao = Bao::start();
+    let files = TestDirectory::create();
     for database in ["shop", "old"] {
         server.psql("postgres", &format!("CREATE DATABASE {database}"));
         server.psql(
@@ -35,7 +38,8 @@ async fn a_typed_kms_key_restores_and_undoes_from_a_bucket() {
     node.holdfast("role grant undoer ann");
     let (key, _) = kms.split_once("&VAULT_TOKEN").expect("a token");
     node.holdfast(&format!("store allow '{key}' --source shop"));
-    let (time, before) = (clock(&server), rows(&server, "orders"));
+    let time = clock(&server);
+    let before = rows(&server, "orders");
     for id in 1..=25 {
         server.psql("shop", &format!("DELETE FROM orders WHERE id = {id}"));
     }
@@ -53,7 +57,8 @@ async fn a_typed_kms_key_restores_and_undoes_from_a_bucket() {
 async fn a_channel_of_each_kind_is_added_and_reaches_its_receiver() {
     let node = Node::open().await;
     let [webhook, slack, heartbeat] = [200; 3].map(Webhook::start);
-    let (alertmanager, mail) = (Alertmanager::start().await, TlsServers::start().await);
+    let alertmanager = Alertmanager::start().await;
+    let mail = TlsServers::start().await;
     let smtp = format!("smtp+plain://localhost:{}", mail.plain);
     let channels = json!([
         { "name": "hook", "kind": "webhook", "url": webhook.url(), "secret": format!("whsec_{}", "A".repeat(32)) },
