@@ -445,9 +445,9 @@ async fn a_lost_former_server_does_not_keep_a_source_from_being_removed() {
     lost.kill();
     let new = start_server(Options::default());
     new.psql("postgres", "CREATE DATABASE shop");
-    fleet
-        .types(&format!("holdfast source update shop {}", new.dsn("shop")))
-        .assert_ok();
+    let address = new.dsn("shop");
+    let update = format!("holdfast source update shop {address} --clear-passwords");
+    fleet.types(&update).assert_ok();
 
     fleet.types("holdfast unprotect shop --yes").assert_ok();
     assert_eq!(new.psql("shop", "TABLE pg_replication_slots"), "");

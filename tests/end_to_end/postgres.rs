@@ -3,7 +3,7 @@
 
 use holdfast_client::v1::submit_backup_request::Layer;
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres_testing::{Options, Server, Version};
+use holdfast_postgres_testing::{Options, Server, Version, connect};
 use holdfast_tests::{
     Cluster, Pgbench, Shape, Truth, adds_up, content, eventually, left_behind, make_bank, record,
     register_servers, run, server_with_bank,
@@ -221,12 +221,17 @@ async fn a_server_is_killed_and_jobs_are_paused() {
         new_db_name: "third".to_owned(),
         ..request
     };
+    // An open database would stay, so this transaction keeps its name taken.
+    let holder = connect(&server, "postgres").await;
+    let renaming = "BEGIN; ALTER DATABASE again RENAME TO third";
+    holder.batch_execute(renaming).await.expect("the name");
     let job = start_restore(&cluster, request.clone()).await;
     cluster.until_fraction(job, 0.3).await;
     cluster.control(job, "cancel").await.expect("it runs");
     cluster
         .until(job, "cancelled", |job| job.state == "canceled")
         .await;
+    holder.batch_execute("ROLLBACK").await.expect("an end");
     let count = "SELECT count(*) FROM pg_database WHERE datname NOT IN ('postgres', 'template0', 'template1')";
     assert_eq!(server.psql("postgres", count), "2");
     let job = start_restore(&cluster, request).await;

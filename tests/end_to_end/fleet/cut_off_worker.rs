@@ -27,7 +27,7 @@ async fn backups_succeed_while_one_worker_may_write() {
     assert_ends(&fleet.apply(&another, "--yes"), 4, "worker worker0: ");
 
     fleet.make_store_read_only(1);
-    assert_ends(&fleet.types(backup), 1, "permission denied");
+    assert_ends(&fleet.types(backup), 1, "the file system is read-only");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

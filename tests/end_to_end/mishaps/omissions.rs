@@ -151,18 +151,21 @@ async fn a_table_goes_back_to_the_member_that_has_lost_it() {
     )
     .await;
     let into = kept.directory.path("c");
-    let backup = [
-        "backup",
-        "fleet",
-        "INTO",
-        &into,
-        "--database",
-        "shop",
-        "--append",
-    ];
-    cluster.command(&backup[..6]).assert_ok();
+    let back_up = |layer| {
+        let backup = [
+            "backup",
+            "fleet",
+            "INTO",
+            &into,
+            "--database",
+            "shop",
+            layer,
+        ];
+        cluster.command(&backup).assert_ok();
+    };
+    back_up("--start-chain");
     lost.sql("DROP TABLE orders");
-    cluster.command(&backup).assert_ok();
+    back_up("--append");
     let restore = cluster.command(&["restore", "--from", &into, "--table", "shop.public.orders"]);
     assert_ends(&restore, 0, "only on member us");
     for shop in &scenes {

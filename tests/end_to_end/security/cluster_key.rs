@@ -108,7 +108,7 @@ async fn the_key_changes_under_a_job_and_a_chain_continues() {
     // The paused job has span bounds under the old key.
     next_step(&cluster, &edited, "wait").await;
     let needed = eventually("the job holds the old key", || async {
-        let refused = command(&cluster, &step("drop"));
+        let refused = command(&cluster, &step("remove"));
         assert_ne!(refused.code, 0, "{}", refused.stdout);
         let only_the_job = format!("is needed by job {job}");
         Some(refused.stderr).filter(|error| error.contains(&only_the_job))
@@ -116,7 +116,7 @@ async fn the_key_changes_under_a_job_and_a_chain_continues() {
     assert!(needed.await.contains("--force"));
 
     // As after a leak: the old key is locked out before the job ends, and a worker restarts.
-    let forced = succeeds(&cluster, &step("drop --force --json")).json();
+    let forced = succeeds(&cluster, &step("remove --force --json")).json();
     assert_eq!(forced["keys"][1]["state"], "retired", "{forced}");
     copy(&edited, &live);
     cluster.workers[0].kill();
@@ -138,7 +138,7 @@ async fn the_key_changes_under_a_job_and_a_chain_continues() {
         assert!(refused.stderr.contains("old.key"), "{}", refused.stderr);
         assert_ne!(refused.code, 0, "{}", refused.stdout);
     }
-    succeeds(&cluster, &step("drop"));
+    succeeds(&cluster, &step("remove"));
     copy(&edited, &live);
     let old_digits = std::fs::read_to_string(&old).expect("read");
     let new_text = std::fs::read_to_string(&live).expect("read");

@@ -100,6 +100,8 @@ pub(super) async fn backup(
     let is_appended = more.contains(&"--append");
     if !is_appended {
         removed(&directory)?;
+        // A state that remembers a chain would take the empty directory for a disk that is not mounted.
+        removed(&state_directory(bench, collection))?;
     }
     let before = size_of(&directory);
     let program = backup_program(bench, database, collection, more)?;

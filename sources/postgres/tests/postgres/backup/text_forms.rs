@@ -190,7 +190,7 @@ async fn a_large_transaction_waits_for_its_commit_in_a_file() {
 /// This needs 4 GiB of memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
-async fn a_value_too_large_as_text_is_copied_and_the_next_chain_has_a_publication() {
+async fn a_value_too_large_as_text_is_copied_and_the_check_names_its_table() {
     let server = Server::start_alike(Options::default()).keep_for_test();
     let database = server.create_database("huge");
     server.psql(&database, "CREATE TABLE t (id int PRIMARY KEY, v bytea)");
@@ -204,14 +204,10 @@ async fn a_value_too_large_as_text_is_copied_and_the_next_chain_has_a_publicatio
     // Only a table that was read from the server has a count. Its rows may be stored as a difference.
     assert_eq!(job.catalogs().await[1][0].relations[0].rows, Some(1));
 
-    let next = Job::new(server, &database, 435);
-    next.member
-        .begin(&next.backup(false))
-        .await
-        .expect("a plan");
-    assert_eq!(
-        server.psql(&database, "SELECT count(*) FROM pg_publication_rel"),
-        "1"
+    let findings = format!("{:?}", job.member.check().await.expect("a check"));
+    assert!(
+        findings.contains("public.t has a value of 500 MiB or more"),
+        "{findings}"
     );
 }
 
