@@ -65,6 +65,7 @@ pub(super) async fn run(context: &Context, arguments: RefreshArgs) -> Result<Exi
     })?;
     if let Some(member) = server {
         let trial = v1::SubmitRestoreRequest {
+            into_source: own_source.clone(),
             new_db_name: refresh.database.clone(),
             ..restore
         };
@@ -160,43 +161,23 @@ async fn register(
     let known = sources.iter().find(|source| source.name == name);
     let is_same =
         known.is_some_and(|own| own.members.iter().any(|own| own.address == member.address));
-    let keeps_password = is_same && member.password.is_empty();
     member.clear_password = !is_same && member.password.is_empty();
-    let put = async |name: &str| {
-        let request = v1::RegisterSourceRequest {
-            name: name.to_owned(),
-            kind: SourceKind::Postgres.to_string(),
-            members: vec![member.clone()],
-        };
-        if sources.iter().any(|source| source.name == name) {
-            api.update_source(request).await
-        } else {
-            api.register_source(request).await
+    let members = vec![member];
+    if let Some(mut trial) = trial {
+        trial.proposed_members.clone_from(&members);
+        let (view, fault) = DryRunView::new(api.check_restore(trial).await?);
+        if let Some(fault) = fault.or_else(|| view.find_refusal()) {
+            return Err(fault);
         }
-    };
-    match trial {
-        Some(trial) if keeps_password => try_restore(api, trial, &name).await?,
-        Some(trial) => {
-            let candidate = format!("{name}-new");
-            put(&candidate).await?;
-            let tried = try_restore(api, trial, &candidate).await;
-            api.drop_source(&candidate).await?;
-            tried?;
-        }
-        None => {}
     }
-    put(&name).await.map(drop)
-}
-
-async fn try_restore(
-    api: &dyn ControlApi,
-    mut request: v1::SubmitRestoreRequest,
-    source: &str,
-) -> Result<(), Fault> {
-    source.clone_into(&mut request.into_source);
-    match DryRunView::new(api.check_restore(request).await?) {
-        (_, Some(fault)) => Err(fault),
-        (view, None) => view.find_refusal().map_or(Ok(()), Err),
+    let request = v1::RegisterSourceRequest {
+        name,
+        kind: SourceKind::Postgres.to_string(),
+        members,
+    };
+    match known {
+        Some(_) => api.update_source(request).await.map(drop),
+        None => api.register_source(request).await.map(drop),
     }
 }
 

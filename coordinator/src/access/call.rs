@@ -76,6 +76,11 @@ pub(crate) fn check_restore_into(source: &SourceName) -> Result<(), Fault> {
     })
 }
 
+/// Checks that the caller may name servers that are not registered.
+pub(crate) fn check_admin() -> Result<(), Fault> {
+    current().map_or(Ok(()), |call| require(&call.rights, &[Role::Admin], None))
+}
+
 /// Checks the source that an undo writes to.
 pub(crate) fn check_undo_into(source: &SourceName) -> Result<(), Fault> {
     current().map_or(Ok(()), |call| {

@@ -44,7 +44,7 @@ use crate::kept_links;
 use crate::last_commits::find_promising_schedule;
 use crate::location::Collection;
 use crate::submit::sources::identify;
-use crate::submit::{catch_up, earlier_job, own_key, part_size, propose};
+use crate::submit::{catch_up, earlier_job, own_key, part_size, propose, read_source};
 
 /// The maximum number of accepted shortfalls that a job names.
 const MAX_SHORTFALLS: usize = 20;
@@ -228,9 +228,7 @@ fn resolve_in(
     let source = if parsed.is_export {
         export::unconnected_source(core, newest)
     } else {
-        let into = parsed.into_source.as_ref().unwrap_or(&newest.source);
-        call::check_restore_into(into)?;
-        core.replica.read(|ledger| identify(ledger, into))?.1
+        find_destination(core, parsed, newest)?
     };
     let mut spec = spec_of(parsed, plan, newest, source, part_size(core))?;
     if let RestoreJob::Restore(options) = &mut spec.job {
@@ -251,6 +249,32 @@ fn resolve_in(
         access: parsed.collection.access(&core.config.cluster_key),
         ..spec
     })
+}
+
+/// Returns the source that a restore writes to.
+fn find_destination(
+    core: &Core,
+    parsed: &RestoreRequest,
+    newest: &Manifest,
+) -> Result<SourceRecord, Fault> {
+    let into = parsed.into_source.as_ref().unwrap_or(&newest.source);
+    call::check_restore_into(into)?;
+    if parsed.proposed_members.is_empty() {
+        return Ok(core.replica.read(|ledger| identify(ledger, into))?.1);
+    }
+    call::check_admin()?;
+    if parsed.state_use != StateUse::DryRun {
+        return Err(Fault::invalid("only a dry run takes \"proposed_members\"")
+            .hint("register the source, and leave them out"));
+    }
+    let proposed = v1::RegisterSourceRequest {
+        name: into.to_string(),
+        kind: newest.kind.to_string(),
+        members: parsed.proposed_members.clone(),
+    };
+    let known = core.replica.read(|ledger| ledger.source(into).cloned());
+    let now = core.env.clock.now();
+    read_source(proposed, known.as_ref(), &core.config.cluster_key, now)
 }
 
 fn draw_mask_secret(core: &Core) -> MaskSecret {

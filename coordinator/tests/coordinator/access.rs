@@ -429,6 +429,14 @@ fn a_role_on_one_source_reaches_nothing_of_another() {
             .submit_restore(restore(""))
             .await
             .expect("its source");
+        // Only an admin names a server, and only a dry run goes to one that is not registered.
+        let elsewhere = v1::SubmitRestoreRequest {
+            proposed_members: source("bank", &[EU]).members,
+            ..restore("bank")
+        };
+        assert_eq!(code(reader.check_restore(elsewhere.clone()).await), DENIED);
+        let refusal = api.submit_restore(elsewhere).await.expect_err("no job");
+        assert!(refusal.message.contains("only a dry run"), "{refusal}");
 
         let own = bank
             .create_schedule(schedule())

@@ -233,7 +233,7 @@ impl Health {
             for schedule in &self.schedules {
                 copy::report(schedule, &mut found);
                 restore_test::report(schedule, &mut found);
-                refresh::report(schedule, &mut found);
+                refresh::report(schedule, &self.schedules, &mut found);
             }
         }
         found

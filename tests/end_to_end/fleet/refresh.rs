@@ -59,6 +59,7 @@ async fn staging_is_refreshed_and_a_stale_mask_touches_neither_it_nor_the_tests(
         assert_ends(&health, 8, words);
     }
     assert!(!health.stdout.contains("critical"), "{health:?}");
+    assert_ends(&fleet.types("holdfast health --json"), 8, "refresh shop;");
     assert_eq!(staging.psql("nightly", names), "12 false, 6 false, 3 false");
 
     // The test has unmasked rows, and so stays away from staging.
@@ -89,7 +90,6 @@ async fn staging_is_refreshed_and_a_stale_mask_touches_neither_it_nor_the_tests(
     assert_eq!(name.len(), "Ada Lovelace".len());
     let production = format!("holdfast refresh shop --to {}", server.dsn("shop"));
     assert_eq!(fleet.types(&production).code, 4);
-    assert!(!fleet.types("holdfast source list").stdout.contains("-new"));
     fleet.types("holdfast refresh shop").assert_ok();
     assert_eq!(staging.psql("demo", "SELECT name FROM users"), name);
     assert!(!fleet.types("holdfast health").stdout.contains("refresh"));

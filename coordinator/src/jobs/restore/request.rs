@@ -38,6 +38,8 @@ pub(super) struct RestoreRequest {
     /// The name that was given instead of a time.
     pub(super) point: Option<PointName>,
     pub(super) into_source: Option<SourceName>,
+    /// The members that a dry run assumes for that source.
+    pub(super) proposed_members: Vec<v1::Member>,
     pub(super) names: NewNames,
     /// The UTC offset in seconds for the time in the new names of tables whose names are taken.
     /// `None` refuses such a restore.
@@ -114,6 +116,7 @@ pub(super) fn read(
         into_source: non_empty(request.into_source)
             .map(|text| text.parse())
             .transpose()?,
+        proposed_members: request.proposed_members,
         names: NewNames {
             into_db: non_empty(request.into_db),
             into_schema: non_empty(request.into_schema),

@@ -3,9 +3,10 @@
 use holdfast_proto::v1;
 
 use super::{Event, Level, Problems};
+use crate::schedule_names::show_labels;
 
 /// Reports a refresh that is overdue, or whose last run failed.
-pub(super) fn report(schedule: &v1::Schedule, found: &mut Problems) {
+pub(super) fn report(schedule: &v1::Schedule, all: &[v1::Schedule], found: &mut Problems) {
     let Some(refresh) = &schedule.refresh else {
         return;
     };
@@ -28,8 +29,9 @@ pub(super) fn report(schedule: &v1::Schedule, found: &mut Problems) {
             .lines()
             .next()
             .map(|hint| format!("{hint}; then "));
+        let again = show_labels(all, &format!("holdfast refresh {id}"));
         let remedy = format!(
-            "{}run it again: holdfast refresh {id}; after a change of the mask, add `--mask FILE`, which also prints any lines that it lacks; with a fleet file, holdfast apply",
+            "{}run it again: {again}; after a change of the mask, add `--mask FILE`, which also prints any lines that it lacks; with a fleet file, holdfast apply",
             first.unwrap_or_default()
         );
         found.add(
