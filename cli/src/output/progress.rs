@@ -172,7 +172,10 @@ pub(crate) fn name_kind(job: &Job) -> &str {
 /// bytes that anybody could count.
 pub(crate) fn describe_amount(job: &Job) -> String {
     if job.kind() == Some(JobKind::Restore) {
-        return format!("{} rows, {}", job.rows, ByteCount(job.bytes_written));
+        return match job.bytes_written {
+            0 => format!("{} rows", job.rows),
+            bytes => format!("{} rows, {}", job.rows, ByteCount(bytes)),
+        };
     }
     let done = ByteCount(job.done_weight);
     let total = ByteCount(job.total_weight);

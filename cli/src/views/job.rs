@@ -48,6 +48,11 @@ impl From<v1::Job> for JobView {
 impl JobView {
     /// Formats all details of the job.
     pub(crate) fn text(&self) -> String {
+        // An undo does all its work in one step, which counts only rows.
+        let show_size = |bytes| match (bytes, self.job.tasks_total) {
+            (0, 0) => String::new(),
+            _ => ByteCount(bytes).to_string(),
+        };
         let mut text = sheet([
             ("job", self.job.id.to_string()),
             ("what", self.job.description.clone()),
@@ -68,13 +73,16 @@ impl JobView {
             ("path", self.job.path.clone()),
             ("progress", self.progress_text()),
             ("rows", self.job.rows.to_string()),
-            ("read", ByteCount(self.job.bytes_read).to_string()),
-            ("written", ByteCount(self.job.bytes_written).to_string()),
-            ("redone", ByteCount(self.job.bytes_redone).to_string()),
+            ("read", show_size(self.job.bytes_read)),
+            ("written", show_size(self.job.bytes_written)),
+            ("redone", show_size(self.job.bytes_redone)),
             ("hold", self.hold_text()),
         ]);
         let mut table = Table::new(&["server", "locality", "done", "tasks", "running"]);
         for member in &self.job.members {
+            if member.tasks_total == 0 && self.job.has_ended() {
+                continue;
+            }
             let running: Vec<String> = member.running.iter().map(task_text).collect();
             let done = member.done_weight as f64 / member.total_weight.max(1) as f64;
             table.row([

@@ -43,6 +43,8 @@ async fn in_a_panic_a_dropped_table_comes_back_with_the_rows_after_its_last_back
         &json!({ "table": "shop.public.orders" }),
     );
     assert_eq!(rows(&server, "orders"), orders);
+    let statement = &jobs(&node, "RESTORE").await[0].description;
+    assert!(statement.contains("TIME 'latest'"), "{statement}");
 
     // This table was ruined before it was dropped, so the reader picks a time on the timeline.
     protected(&node, now(&server)).await;
@@ -226,7 +228,8 @@ async fn the_console_writes_exactly_the_undo_that_it_has_shown() {
     let replanned = write(("on_conflict", "overwrite")).await;
     assert!(replanned.ends_with("on_conflict=overwrite"), "{replanned}");
     let job = write(("accept", "conflicts:public.orders")).await;
-    shows(&visitor, &job, "accepted conflicts:public.orders").await;
+    let page = shows(&visitor, &job, "accepted conflicts:public.orders").await;
+    assert!(!page.contains("0 B") && !page.contains("0 of 0"), "{page}");
     let wrong = "SELECT string_agg(status, ' ') FROM orders WHERE status IN ('lost', 'later')";
     assert_eq!(server.psql("shop", wrong), "later");
 }

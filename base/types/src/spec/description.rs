@@ -96,12 +96,16 @@ impl RestoreSpec {
             RestoreJob::Test { test, .. } if test.is_private => "ON A PRIVATE SERVER FOR",
             _ => "INTO",
         };
+        // Only the job finds the time of a dropped object's last state.
+        let as_of = match &self.resolved.log_point {
+            Some(point) if point.is_upper_bound => AsOf::Latest,
+            _ => AsOf::from(self.as_of),
+        };
         format!(
-            "{} FROM '{}' IN '{}' AS OF SYSTEM TIME '{}' {place} SOURCE {}",
+            "{} FROM '{}' IN '{}' AS OF SYSTEM TIME '{as_of}' {place} SOURCE {}",
             self.target,
             full.unwrap_or_default(),
             self.collection,
-            AsOf::from(self.as_of),
             self.source,
         )
     }

@@ -151,13 +151,21 @@ fn figures(cx: &Context, job: &v1::Job) -> Html {
     }
     let is_moving = job.is_in(JobState::Running) && job.rate > 0.0;
     let left = Millis((job.eta_seconds * 1000.0) as u64);
+    // An undo does all its work in one step, which counts only rows.
+    let has_tasks = job.tasks_total > 0;
     let figures = [
-        ("Read", html! { (ui::size(job.bytes_read)) }),
-        ("Written", html! { (ui::size(job.bytes_written)) }),
+        (
+            "Read",
+            html! { @if has_tasks { (ui::size(job.bytes_read)) } },
+        ),
+        (
+            "Written",
+            html! { @if has_tasks { (ui::size(job.bytes_written)) } },
+        ),
         ("Rows", html! { (ui::count(job.rows)) }),
         (
             "Tasks",
-            html! { (ui::count(job.tasks_done)) " of " (ui::count(job.tasks_total)) },
+            html! { @if has_tasks { (ui::count(job.tasks_done)) " of " (ui::count(job.tasks_total)) } },
         ),
         ("Duration", html! { (jobs::elapsed(job, cx.now)) }),
         (
@@ -288,7 +296,7 @@ fn members(job: &v1::Job) -> Html {
                 td.wrap { (member.name) }
                 td.wide-only { (ui::text(&member.locality)) }
                 td { (ui::meter(if is_done { 1.0 } else { done }, &member.name)) }
-                td.num { (ui::count(member.tasks_done)) " of " (ui::count(member.tasks_total)) }
+                td.num { @if member.tasks_total > 0 { (ui::count(member.tasks_done)) " of " (ui::count(member.tasks_total)) } }
             }
         }
     };

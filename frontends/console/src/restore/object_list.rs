@@ -216,7 +216,7 @@ fn row(cx: &Context, entry: &ObjectEntry<'_>, chosen: Option<&RestorableObject>)
             span.about {
                 @match entry.fate {
                     Fate::Missing => { "gone from the server" }
-                    Fate::Dropped { last } => { "last backed up " (cx.time(last)) }
+                    Fate::Dropped { last } => { "dropped after " (cx.time(last)) }
                     Fate::Exists => { (ui::size(entry.bytes)) }
                 }
             }

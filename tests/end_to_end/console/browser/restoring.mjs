@@ -44,7 +44,7 @@ export async function justDropped({ page }, { table }) {
 // Only the mouse is used. The newest backup lacks the table, and `time` is inside an older one.
 export async function droppedEarlier({ page }, { table, time }) {
   await open(page, "shop");
-  await row(gone(page), table).filter({ hasText: "last backed up" }).click();
+  await row(gone(page), table).filter({ hasText: "dropped after" }).click();
   await page.getByText("comes back in its newest state").waitFor();
   await settled(page);
 
