@@ -1,5 +1,5 @@
 //! Runs every benchmark on very little data, to check that the results in
-//! `docs/reference/BENCHMARKS.md` can be reproduced.
+//! `docs/reference/BENCHMARKS.md` and `docs/internals/MEASUREMENTS.md` can be reproduced.
 
 use std::process::{Command, Stdio};
 

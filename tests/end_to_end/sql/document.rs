@@ -1,4 +1,4 @@
-//! Runs every statement in `docs/reference/SQL.md`.
+//! Runs every statement in `docs/reference/SQL.md`, and those that would only lengthen it.
 //!
 //! In a `console` block, a line that begins with the prompt `bank=> ` starts a statement, and lines
 //! that begin with `bank-> ` continue it. The following lines are the output of `psql`. `JOB`
@@ -8,7 +8,7 @@
 use super::node::SqlNode;
 use holdfast_postgres_testing::Server;
 use holdfast_tests::workspace_path;
-use std::path::PathBuf;
+use std::path::Path;
 
 const PROMPT: &str = "bank=> ";
 const CONTINUATION_PROMPT: &str = "bank-> ";
@@ -21,9 +21,11 @@ const LONG: usize = 3;
 /// The number of digits in a digest.
 const DIGEST: usize = 32;
 
-fn path() -> PathBuf {
-    workspace_path("docs/reference/SQL.md")
-}
+/// The later one goes on in the cluster of the earlier.
+const DOCUMENTS: [&str; 2] = [
+    "docs/reference/SQL.md",
+    "tests/end_to_end/sql/more_statements.md",
+];
 
 /// A part of the document: a line of text, or a statement with its output.
 enum Part {
@@ -64,7 +66,13 @@ fn parts(text: &str) -> Vec<Part> {
 }
 
 pub(crate) fn check(place: &SqlNode, server: &Server) {
-    let text = std::fs::read_to_string(path()).expect("the document");
+    for document in DOCUMENTS {
+        check_document(&workspace_path(document), place, server);
+    }
+}
+
+fn check_document(path: &Path, place: &SqlNode, server: &Server) {
+    let text = std::fs::read_to_string(path).expect("the document");
     let writes = std::env::var_os("HOLDFAST_WRITE_DOCS").is_some();
     let mut known = Substitutions {
         collection: place.collection(),
@@ -100,9 +108,9 @@ pub(crate) fn check(place: &SqlNode, server: &Server) {
             }
         }
     }
-    assert!(count > 30, "the document shows {count} statements only");
+    assert!(count > 20, "the document shows {count} statements only");
     if writes {
-        std::fs::write(path(), written).expect("the document can be written");
+        std::fs::write(path, written).expect("the document can be written");
     }
 }
 

@@ -1,7 +1,7 @@
 //! Estimates the server's processor time for the steps of a point.
 //!
 //! SQL cannot measure that time, and the wait for an answer also grows with the load and the distance. The
-//! rates are those of a slow core, from `docs/reference/BENCHMARKS.md`.
+//! rates are those of a slow core, from `docs/internals/MEASUREMENTS.md`.
 
 use std::time::Duration;
 
