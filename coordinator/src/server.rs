@@ -102,6 +102,7 @@ impl Coordinator {
         let leader = Leader::start(Arc::clone(&core));
         tokio::spawn(sample_lags(Arc::clone(&core)));
         tokio::spawn(watch_peers(Arc::clone(&core)));
+        tokio::spawn(crate::notify::run_disk_alarm(Arc::clone(&core)));
         let handle = CoordinatorHandle {
             core,
             api,

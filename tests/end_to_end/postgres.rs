@@ -222,8 +222,9 @@ async fn a_server_is_killed_and_jobs_are_paused() {
         ..request
     };
     // An open database would stay, so this transaction keeps its name taken.
+    server.psql("postgres", "CREATE DATABASE spare ALLOW_CONNECTIONS false");
     let holder = connect(&server, "postgres").await;
-    let renaming = "BEGIN; ALTER DATABASE again RENAME TO third";
+    let renaming = "BEGIN; ALTER DATABASE spare RENAME TO third";
     holder.batch_execute(renaming).await.expect("the name");
     let job = start_restore(&cluster, request.clone()).await;
     cluster.until_fraction(job, 0.3).await;
@@ -232,7 +233,7 @@ async fn a_server_is_killed_and_jobs_are_paused() {
         .until(job, "cancelled", |job| job.state == "canceled")
         .await;
     holder.batch_execute("ROLLBACK").await.expect("an end");
-    let count = "SELECT count(*) FROM pg_database WHERE datname NOT IN ('postgres', 'template0', 'template1')";
+    let count = "SELECT count(*) FROM pg_database WHERE datname NOT IN ('postgres', 'template0', 'template1', 'spare')";
     assert_eq!(server.psql("postgres", count), "2");
     let job = start_restore(&cluster, request).await;
     cluster.succeeded(job).await;

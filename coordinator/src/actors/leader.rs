@@ -166,7 +166,6 @@ impl LeaderTasks {
                 key_watch::start(core, &term),
                 notify::start_watch(core, &term),
                 notify::start_delivery(core, &term),
-                notify::start_disk_alarm(core, &term),
             ],
             term,
         }

@@ -11,20 +11,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::delivery::send;
-use crate::actors::term_loop::TermLoop;
 use crate::core::Core;
-use crate::leader_term::LeaderTerm;
 use crate::pauses::choose_pause;
 
 /// The pause between two rounds. A round repeats what has failed.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Starts the disk alarm of a leader term.
-pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
-    TermLoop::start("disk alarm", core, term, |core, _| async move {
-        let mut alarm: Option<Notification> = None;
-        // When each channel last heard that it fires.
-        let mut told: BTreeMap<ChannelName, Duration> = BTreeMap::new();
+/// Runs until the coordinator closes. It outlasts a leader term, because space on another disk ends the alarm by moving
+/// the leadership there, and only this node knows whom it has told.
+pub(crate) async fn run(core: Arc<Core>) {
+    let mut alarm: Option<Notification> = None;
+    // When each channel last heard that it fires.
+    let mut told: BTreeMap<ChannelName, Duration> = BTreeMap::new();
+    let rounds = async {
         loop {
             let cramped = core.replica.cramped();
             if let Some((node, since)) = cramped {
@@ -37,7 +36,8 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
             }
             tokio::time::sleep(choose_pause(INTERVAL)).await;
         }
-    })
+    };
+    core.closing.run_until_cancelled(rounds).await;
 }
 
 fn describe(core: &Core, node: NodeId, since: Timestamp) -> Notification {

@@ -70,9 +70,9 @@ impl Alert {
         self.time.end == Duration::MAX
     }
 
-    /// Returns whether this is the alert for a missed recovery point.
+    /// Returns whether this is the alert for a missed recovery point. A new database has no log yet, and its own alert.
     pub(super) fn is_about_lag(&self) -> bool {
-        self.event == "log_lag"
+        self.event == "log_lag" || self.summary.starts_with("the new database")
     }
 }
 

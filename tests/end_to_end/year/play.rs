@@ -218,6 +218,14 @@ impl World {
                 self.wait_for_judgement_of_alert("disk_full")?;
                 // The follower goes on alone.
                 self.wait_for_restore(Some(SHOP))?;
+                // Another node leads when the alert must end.
+                let leader = self.wait_for_leader()?;
+                self.nodes.all[(leader + 1) % self.nodes.all.len()]
+                    .disk
+                    .free();
+                wait_for("the node with space leads", STEP_TIMEOUT, || {
+                    self.wait_for_leader().ok().filter(|now| *now != leader)
+                })?;
                 self.nodes.all.iter().for_each(|node| node.disk.free());
             }
             Cause::HangingStore => {

@@ -84,8 +84,10 @@ impl Restorer {
     /// Restores, reads the result and drops it. A restore that fails has no commits.
     fn restore(&self, journal: &Journal) -> RestoredIds {
         let directory = TestDirectory::create();
+        // A new database without a backup costs only its own commits, and a deploy only the last ones.
         let line = format!(
-            "holdfast restore FROM '{}' --as-of latest --to {} --pg-tools '{}'",
+            "holdfast restore FROM '{}' --as-of latest --accept database --accept last-commits \
+             --to {} --pg-tools '{}'",
             self.uri,
             self.spare.dsn("postgres"),
             self.spare.binaries().display()
