@@ -220,13 +220,12 @@ impl World {
                 self.wait_for_restore(Some(SHOP))?;
                 // Another node leads when the alert must end.
                 let leader = self.wait_for_leader()?;
-                self.nodes.all[(leader + 1) % self.nodes.all.len()]
-                    .disk
-                    .free();
-                wait_for("the node with space leads", STEP_TIMEOUT, || {
+                let others = (0..self.nodes.all.len()).filter(|node| *node != leader);
+                others.for_each(|node| self.nodes.all[node].disk.free());
+                wait_for("a node with space leads", STEP_TIMEOUT, || {
                     self.wait_for_leader().ok().filter(|now| *now != leader)
                 })?;
-                self.nodes.all.iter().for_each(|node| node.disk.free());
+                self.nodes.all[leader].disk.free();
             }
             Cause::HangingStore => {
                 self.wait_for_judgement_of_outage();
