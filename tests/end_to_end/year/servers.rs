@@ -105,6 +105,9 @@ impl Servers {
 
     /// Stops both servers, and returns an upgraded primary. Nobody reaches it before [`Self::switch_to`].
     pub(super) fn upgrade(&mut self, release: Release) -> &'static Server {
+        // As the manual says, PostgreSQL 17.4 cannot be upgraded with this limit.
+        let reset = "ALTER SYSTEM SET max_slot_wal_keep_size = -1";
+        self.primary.psql("postgres", reset);
         self.primary.stop();
         if let Some(replica) = self.replica.take() {
             replica.stop();
