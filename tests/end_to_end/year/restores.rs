@@ -84,10 +84,10 @@ impl Restorer {
     /// Restores, reads the result and drops it. A restore that fails has no commits.
     fn restore(&self, journal: &Journal) -> RestoredIds {
         let directory = TestDirectory::create();
-        // A new database without a backup costs only its own commits, and a deploy only the last ones.
+        // A refusal would count as the loss of all commits. A team accepts the shortfall, and loses only what it names.
         let line = format!(
             "holdfast restore FROM '{}' --as-of latest --accept database --accept last-commits \
-             --to {} --pg-tools '{}'",
+             --accept emptied --to {} --pg-tools '{}'",
             self.uri,
             self.spare.dsn("postgres"),
             self.spare.binaries().display()
