@@ -394,6 +394,8 @@ mod tests {
             done_weight: 3 << 20,
             rate: 1_048_576.0,
             eta_seconds: 9.0,
+            tasks_total: 4,
+            tasks_done: 1,
             hold: 7,
             hold_age_seconds: 3.5,
             members: vec![v1::JobMember {
