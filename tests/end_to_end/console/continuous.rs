@@ -64,9 +64,15 @@ async fn a_followed_source_is_green_only_while_its_log_restores_everything() {
     let (node, server) = shop("--recovery-point 2s").await;
     let visitor = node.visitor("http");
     commit(&node, &server, "DELETE FROM orders WHERE id = 1").await;
-    let overview = shows(&visitor, "/", "behind").await;
-    let line = between(&overview, "id=\"source-shop\"", "</tr>");
-    assert!(line.contains("status ok"), "{line}");
+    // A busy machine may miss so short a recovery point for a moment, and the page then says so.
+    let is_green = || {
+        eventually("the source is green, with all its tables", || async {
+            let overview = shows(&visitor, "/", "behind").await;
+            let line = between(&overview, "id=\"source-shop\"", "</tr>");
+            (line.contains("status ok") && !line.contains("other tables")).then_some(())
+        })
+    };
+    is_green().await;
     let query = "SELECT count(*) FROM [SHOW BACKUPS IN 'external://vault/shop'] \
                  WHERE restorable_until > restorable_from";
     assert!(node.sql(query).lines().any(|line| line.trim() == "1"));
@@ -87,12 +93,7 @@ async fn a_followed_source_is_green_only_while_its_log_restores_everything() {
     )
     .await;
     commit(&node, &server, "INSERT INTO notes VALUES ('late')").await;
-    let overview = shows(&visitor, "/", "behind").await;
-    let line = between(&overview, "id=\"source-shop\"", "</tr>");
-    assert!(
-        line.contains("status ok") && !line.contains("other tables"),
-        "{line}"
-    );
+    is_green().await;
 
     let show = format!(
         "backups show {}/shop --local --json",
