@@ -153,14 +153,15 @@ fn figures(cx: &Context, job: &v1::Job) -> Html {
     let left = Millis((job.eta_seconds * 1000.0) as u64);
     // An undo does all its work in one step, which counts only rows.
     let has_tasks = job.tasks_total > 0;
+    let has_sizes = has_tasks || job.bytes_read > 0 || job.bytes_written > 0;
     let figures = [
         (
             "Read",
-            html! { @if has_tasks { (ui::size(job.bytes_read)) } },
+            html! { @if has_sizes { (ui::size(job.bytes_read)) } },
         ),
         (
             "Written",
-            html! { @if has_tasks { (ui::size(job.bytes_written)) } },
+            html! { @if has_sizes { (ui::size(job.bytes_written)) } },
         ),
         ("Rows", html! { (ui::count(job.rows)) }),
         (
