@@ -116,6 +116,8 @@ impl LossAlarm {
 impl LogGap {
     /// The reason of an object that no layer has yet.
     pub const NEW: &str = "created since the last backup";
+    /// The reason of an object that the newest layer has, and the source has lost.
+    pub const DROPPED: &str = "dropped since the last backup";
 
     /// Returns the reason of a table that the role cannot read.
     #[must_use]

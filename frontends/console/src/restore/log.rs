@@ -1,7 +1,7 @@
 //! The times that a chain's collected log restores, and the objects that differ.
 
 use holdfast_client::{v1, window_rows};
-use holdfast_types::{ALL_DATABASES, Millis, Timestamp};
+use holdfast_types::{ALL_DATABASES, LogGap, Millis, Timestamp};
 
 /// The databases of a running follower end at most this far apart.
 const USUAL_LAG: Millis = Millis(60_000);
@@ -32,9 +32,10 @@ fn time(text: &str) -> Timestamp {
 }
 
 /// Returns the last time at which a window restores an object whose gap begins at `from`. Complete
-/// points restore those that the log never covered, such as tables without a key.
-fn last_time(window: &v1::LogWindow, from: &str) -> Timestamp {
-    if from != window.start || window.complete_until.is_empty() {
+/// points restore those that the log never covered, such as tables without a key. A table that is
+/// dropped just after a backup has a gap from the start too, but the points lack it.
+fn last_time(window: &v1::LogWindow, from: &str, reason: &str) -> Timestamp {
+    if from != window.start || window.complete_until.is_empty() || reason == LogGap::DROPPED {
         return time(from);
     }
     let point = time(&window.complete_until);
@@ -93,8 +94,8 @@ impl LogPeriod {
                         "its log was not collected",
                     ),
                 };
+                let from = last_time(window, row.until, reason);
                 let reason = reason.to_owned();
-                let from = last_time(window, row.until);
                 gaps.push(ObjectGap {
                     name,
                     reason,
@@ -159,5 +160,19 @@ pub(super) mod tests {
             .map(|gap| (gap.name.as_str(), gap.from))
             .collect();
         assert_eq!(gaps, [("shop.s.t", at(300)), ("stuck on m", at(20))]);
+    }
+
+    #[test]
+    fn complete_points_close_the_gap_of_a_keyless_table_and_not_of_a_dropped_one() {
+        let mut window = window("shop", 10, 500, &[("s.keyless", 10), ("s.gone", 10)]);
+        window.complete_until = at(495).to_string();
+        window.gaps[0].reason = "no primary key".to_owned();
+        window.gaps[1].reason = LogGap::DROPPED.to_owned();
+        let period = LogPeriod {
+            after: at(10),
+            windows: vec![window],
+        };
+        let names: Vec<String> = period.gaps().into_iter().map(|gap| gap.name).collect();
+        assert_eq!(names, ["shop.s.gone"]);
     }
 }

@@ -21,7 +21,7 @@ use crate::lineage::broken;
 
 pub const NEW: &str = LogGap::NEW;
 pub const ALTERED: &str = "altered since the last backup";
-const DROPPED: &str = "dropped since the last backup";
+const DROPPED: &str = LogGap::DROPPED;
 const RENAMED: &str = "renamed since the last backup";
 const UNPUBLISHED: &str = "not in the publication all the time";
 const REWRITTEN: &str = "rewritten, or in a schema that was altered, since the last backup";

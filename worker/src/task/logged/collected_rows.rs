@@ -8,7 +8,7 @@ use futures::TryStreamExt;
 use holdfast_format::{Entry, MemberPlan, VersionBatch, decode_relations};
 use holdfast_source::LogReader;
 use holdfast_types::{
-    ALL_DATABASES, AsOf, ErrorCode, Fault, Hlc, KeyRange, MemberName, Position, Relation,
+    ALL_DATABASES, AsOf, ErrorCode, Fault, Hlc, KeyRange, LogGap, MemberName, Position, Relation,
     RelationId, RestoreSpec, SegmentId,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,8 +50,8 @@ pub(crate) fn gaps(base: &[Relation], later: &[Relation], at: Position) -> Vec<(
         .iter()
         .filter(exists)
         .filter(|relation| !then.contains(&relation.id));
-    let dropped = dropped.map(|relation| (relation, "dropped since the last backup"));
-    let created = created.map(|relation| (relation, "created since the last backup"));
+    let dropped = dropped.map(|relation| (relation, LogGap::DROPPED));
+    let created = created.map(|relation| (relation, LogGap::NEW));
     dropped
         .chain(created)
         .map(|(relation, reason)| (relation.name.to_string(), reason.to_owned()))
