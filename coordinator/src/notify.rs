@@ -13,7 +13,7 @@ use holdfast_types::printable;
 
 pub(crate) use channels::{channel_state, list, put, remove, test};
 pub(crate) use delivery::start as start_delivery;
-pub(crate) use disk_alarm::run as run_disk_alarm;
+pub(crate) use disk_alarm::start as start_disk_alarm;
 pub(crate) use watch::start as start_watch;
 
 /// Returns a text as one line that the ledger accepts.

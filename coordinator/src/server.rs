@@ -5,6 +5,7 @@ use holdfast_collection::StoreProvider;
 use holdfast_env::{Env, Identity};
 use holdfast_keys::KeyService;
 use holdfast_ledger::Ledger;
+use holdfast_node::Supervised;
 use holdfast_proto::{DESCRIPTORS, NodesOnly, Peer, fault_to_status, incoming};
 use holdfast_raft::{KeyCheck, Participation, RaftNode};
 use holdfast_types::{ErrorCode, Fault, Opaque};
@@ -23,6 +24,7 @@ use crate::access;
 use crate::access::HostShares;
 use crate::access::state::Access;
 use crate::actors::leader::Leader;
+use crate::actors::term_loop::LoopActor;
 use crate::api::sample_trends;
 use crate::api::{ControlService, Coordinator, init_cluster, watch_peers};
 use crate::config::{Bootstrap, CoordinatorConfig};
@@ -102,13 +104,14 @@ impl Coordinator {
         let leader = Leader::start(Arc::clone(&core));
         tokio::spawn(sample_lags(Arc::clone(&core)));
         tokio::spawn(watch_peers(Arc::clone(&core)));
-        tokio::spawn(crate::notify::run_disk_alarm(Arc::clone(&core)));
+        let disk_alarm = crate::notify::start_disk_alarm(&core);
         let handle = CoordinatorHandle {
             core,
             api,
             address,
             server: Some(server),
             _leader: leader,
+            _disk_alarm: disk_alarm,
         };
         handle.bootstrap().await?;
         Ok(handle)
@@ -209,6 +212,7 @@ pub struct CoordinatorHandle {
     address: String,
     server: Option<JoinHandle<()>>,
     _leader: Leader,
+    _disk_alarm: Supervised<LoopActor>,
 }
 
 impl Drop for CoordinatorHandle {

@@ -1,10 +1,11 @@
-//! Supervised loops: the leader's periodic work that needs no mailbox.
+//! Supervised loops: periodic work that needs no mailbox.
 
 use actix::{Actor, ActorContext, ActorFutureExt, AsyncContext, Context, WrapFuture};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use holdfast_node::{Backoff, Supervised, supervise};
 use std::sync::Arc;
+use tokio_util::sync::CancellationToken;
 
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
@@ -26,26 +27,35 @@ impl TermLoop {
         let core = Arc::clone(core);
         let term = Arc::clone(term);
         let over = term.over.clone();
-        let factory = move || {
-            let over = term.over.clone();
-            let work = run(Arc::clone(&core), Arc::clone(&term)).boxed_local();
-            let until_over = async move {
-                tokio::select! {
-                    biased;
-                    () = over.cancelled() => {}
-                    () = work => {}
-                }
-            };
-            LoopActor(Some(until_over.boxed_local()))
-        };
+        let work = move || run(Arc::clone(&core), Arc::clone(&term));
         Self {
-            _actor: supervise(name, Backoff::default(), over, factory),
+            _actor: supervise_loop(name, over, work),
         }
     }
 }
 
+/// Runs the future that `run` returns until `over` is cancelled, and again after a panic.
+pub(crate) fn supervise_loop<F: Future<Output = ()> + 'static>(
+    name: &'static str,
+    over: CancellationToken,
+    run: impl Fn() -> F + 'static,
+) -> Supervised<LoopActor> {
+    supervise(name, Backoff::default(), over.clone(), move || {
+        let over = over.clone();
+        let work = run().boxed_local();
+        let until_over = async move {
+            tokio::select! {
+                biased;
+                () = over.cancelled() => {}
+                () = work => {}
+            }
+        };
+        LoopActor(Some(until_over.boxed_local()))
+    })
+}
+
 /// Runs one future, and stops when it ends.
-struct LoopActor(Option<LocalBoxFuture<'static, ()>>);
+pub(crate) struct LoopActor(Option<LocalBoxFuture<'static, ()>>);
 
 impl Actor for LoopActor {
     type Context = Context<Self>;

@@ -4,6 +4,7 @@
 use futures::future::join_all;
 use holdfast_client::{Event, Level};
 use holdfast_ledger::ChannelDefinition;
+use holdfast_node::Supervised;
 use holdfast_notify::{ALERT_REPEAT_INTERVAL, Message, Status};
 use holdfast_types::{ChannelKind, ChannelName, NodeId, Notification, Timestamp};
 use std::collections::BTreeMap;
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::delivery::send;
+use crate::actors::term_loop::{LoopActor, supervise_loop};
 use crate::core::Core;
 use crate::pauses::choose_pause;
 
@@ -19,25 +21,29 @@ const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs until the coordinator closes. It outlasts a leader term, because space on another disk ends the alarm by moving
 /// the leadership there, and only this node knows whom it has told.
-pub(crate) async fn run(core: Arc<Core>) {
+pub(crate) fn start(core: &Arc<Core>) -> Supervised<LoopActor> {
+    let core = Arc::clone(core);
+    supervise_loop("disk alarm", core.closing.clone(), move || {
+        run(Arc::clone(&core))
+    })
+}
+
+async fn run(core: Arc<Core>) {
     let mut alarm: Option<Notification> = None;
     // When each channel last heard that it fires.
     let mut told: BTreeMap<ChannelName, Duration> = BTreeMap::new();
-    let rounds = async {
-        loop {
-            let cramped = core.replica.cramped();
-            if let Some((node, since)) = cramped {
-                alarm.get_or_insert_with(|| describe(&core, node, since));
-            } else if told.is_empty() {
-                alarm = None;
-            }
-            if let Some(alarm) = &alarm {
-                tell_channels(&core, alarm, cramped.is_some(), &mut told).await;
-            }
-            tokio::time::sleep(choose_pause(INTERVAL)).await;
+    loop {
+        let cramped = core.replica.cramped();
+        if let Some((node, since)) = cramped {
+            alarm.get_or_insert_with(|| describe(&core, node, since));
+        } else if told.is_empty() {
+            alarm = None;
         }
-    };
-    core.closing.run_until_cancelled(rounds).await;
+        if let Some(alarm) = &alarm {
+            tell_channels(&core, alarm, cramped.is_some(), &mut told).await;
+        }
+        tokio::time::sleep(choose_pause(INTERVAL)).await;
+    }
 }
 
 fn describe(core: &Core, node: NodeId, since: Timestamp) -> Notification {
