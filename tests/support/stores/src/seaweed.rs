@@ -231,15 +231,26 @@ impl Seaweed {
     /// If the server does not respond.
     #[must_use]
     pub fn versions(&self, bucket: &str) -> Vec<(String, String)> {
-        let url = format!("{}/{bucket}?versions=", self.endpoint());
-        let (_, text) = send(request(Method::GET, &url)).expect("an answer");
-        let all = text.split("<Version>").skip(1);
         let field = |text: &str, name: &str| {
             let from = text.split_once(&format!("<{name}>"))?.1;
             Some(from.split_once(&format!("</{name}>"))?.0.to_owned())
         };
-        all.filter_map(|one| Some((field(one, "Key")?, field(one, "VersionId")?)))
-            .collect()
+        let mut versions = Vec::new();
+        let mut after = String::new();
+        loop {
+            let url = format!("{}/{bucket}?{after}versions=", self.endpoint());
+            let (_, page) = send(request(Method::GET, &url)).expect("an answer");
+            let listed = page.split("<Version>").skip(1);
+            versions
+                .extend(listed.filter_map(|one| field(one, "Key").zip(field(one, "VersionId"))));
+            // A page has at most 1,000.
+            if field(&page, "IsTruncated").as_deref() != Some("true") {
+                return versions;
+            }
+            let [key, version] = ["NextKeyMarker", "NextVersionIdMarker"]
+                .map(|name| encoded(&field(&page, name).expect("a marker")));
+            after = format!("key-marker={key}&version-id-marker={version}&");
+        }
     }
 
     /// Returns whether a version of an object can be removed permanently.
