@@ -101,6 +101,9 @@ impl<'a> SpanReader<'a> {
         drop(session);
         // A comparison is optional, so its read is only retried if this try has stored some pages.
         let is_stuck = fault.code == ErrorCode::Unavailable && self.rest.start == first_page;
+        // Its digests also fail if a composite type is altered, which no lock on the table prevents.
+        let is_misread = fault.code == ErrorCode::Corrupted;
+        let is_dispensable = self.plan.purpose.is_comparison() && (is_stuck || is_misread);
         if self.plan.purpose == ReadPurpose::Base {
             unreadable_objects::give_up_ranges(
                 self.member,
@@ -112,7 +115,7 @@ impl<'a> SpanReader<'a> {
                 fault,
             )
             .await?;
-        } else if is_permanent_read_error(&fault) || is_stuck && self.plan.purpose.is_comparison() {
+        } else if is_permanent_read_error(&fault) || is_dispensable {
             tracing::info!(table = %self.relation.name, %fault, "an early read is given up");
         } else {
             return Err(fault);

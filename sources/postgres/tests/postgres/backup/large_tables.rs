@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use holdfast_postgres::backup::Limits;
 use holdfast_postgres::layer::catalog::{Content, RelationEntry};
-use holdfast_postgres_testing::{Options, Server};
+use holdfast_postgres_testing::{Options, Server, connect};
 use holdfast_source::{LoggedRelation, LoggedSource};
 use holdfast_types::KeyRange;
 
@@ -184,6 +184,45 @@ async fn spans_compare_a_table_that_is_written_and_find_a_change_that_the_chain_
         "{notes}"
     );
     assert_no_copy_under_a_final_snapshot(server);
+    assert_restores(&job, &database).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_type_that_is_altered_during_a_comparison_does_not_fail_the_backup() {
+    let (server, database) = start_logging_server();
+    server.psql(
+        &database,
+        "CREATE TYPE pair AS (a int, b cidr[]); ALTER TABLE t ADD p pair DEFAULT ROW(1, NULL)",
+    );
+    let mut job = start_job(server, &database, 769);
+    back_up(&mut job, |_, _| {}).await;
+    job.options.compare = true;
+    let backup = job.backup(false);
+    let relations = job.member.begin(&backup).await.expect("a plan");
+    assert_eq!(relations.len(), 2, "a span compares the table");
+    let layer = SharedLayer::default();
+
+    // The reader learns the old type, and gets its lock after the change.
+    let migration = connect(server, &database).await;
+    let sql = "BEGIN; LOCK t; ALTER TYPE pair DROP ATTRIBUTE a";
+    migration.batch_execute(sql).await.expect("altered");
+    let count_locks = || server.log().matches("LOCK TABLE ONLY").count();
+    let earlier = count_locks();
+    let committing = async {
+        while count_locks() == earlier {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+        migration.batch_execute("COMMIT").await.expect("committed");
+    };
+    let table = &relations[0].relation;
+    let mut span = layer.span(table.id, Bytes::new(), None);
+    let reading = job.member.read(&backup, table, KeyRange::all(), &mut span);
+    let (read, ()) = tokio::join!(reading, committing);
+    read.expect("the comparison is only given up");
+    job.settle_all(&backup, &relations, &layer)
+        .await
+        .expect("settled");
+    job.chain.0.push(layer);
     assert_restores(&job, &database).await;
 }
 
