@@ -20,6 +20,9 @@ use crate::state::{ObjectName, Part, State, UNREADABLE};
 /// The number of rows whose history is checked.
 const ROW_HISTORIES: usize = 3;
 
+/// The refusal of an undo whose transactions have changed only other tables.
+const NO_MATCH: &str = "no transaction that changed the chosen tables";
+
 /// The tables of all groups: the name in SQL, the name in a list of changes, and the column that is the
 /// primary key.
 const TABLES: &str = "
@@ -155,7 +158,10 @@ impl Checker<'_> {
                 complaints: [doubts, conflicts].concat(),
             });
         }
-        if !output.is_ok() {
+        // The exclusions may leave nothing to undo. The comparison then shows whether that is true.
+        let has_no_match = |complaint: &String| complaint.contains(NO_MATCH);
+        let is_all_excluded = !excluded.is_empty() && output.complaints().iter().any(has_no_match);
+        if !output.is_ok() && !is_all_excluded {
             return Ok(Reading::refused(&output));
         }
         Ok(Reading {
